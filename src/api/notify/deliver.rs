@@ -288,6 +288,7 @@ async fn run(line: &Secret, notification: &Notification) -> io::Result<Delivery>
         .env_clear()
         .envs(inherited)
         .env("NOTIFY_EVENT", notification.event.as_str())
+        .env("NOTIFY_ALARM", &notification.alarm)
         .env("NOTIFY_CLUSTER", &notification.cluster)
         .env("NOTIFY_WITNESS", &notification.witness)
         .env("NOTIFY_TITLE", &notification.title)

@@ -23,19 +23,19 @@ pub enum NotificationEvent {
     CertificateRenewed,
     /// An enabled protection has been unable to act for five minutes.
     ProtectionLapsed,
-    /// Every enabled protection can act again.
+    /// That protection can act again.
     ProtectionRestored,
     /// The audit has raised an alarm.
     AuditAlarm,
-    /// The audit has no alarm any more.
+    /// That alarm of the audit has ended.
     AuditCleared,
     /// The cluster has an alarm that no other event reports.
     Alarm,
-    /// The cluster has no such alarm any more.
+    /// That alarm has ended.
     AlarmCleared,
     /// A reload was refused, or a file of `conf.d` was skipped.
     ConfigurationRefused,
-    /// The whole configuration is in effect again.
+    /// That error of the configuration has been corrected.
     ConfigurationAccepted,
     /// Another server has become the primary.
     Failover,
@@ -158,11 +158,31 @@ impl NotificationEvent {
     }
 }
 
+/// Identifies a problem among those of its cluster or host.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ProblemKey {
+    /// The event that begins the problem.
+    pub event: NotificationEvent,
+    /// See [`Notification::alarm`].
+    pub alarm: String,
+}
+
+impl From<NotificationEvent> for ProblemKey {
+    fn from(event: NotificationEvent) -> Self {
+        Self {
+            event,
+            alarm: String::new(),
+        }
+    }
+}
+
 /// One notification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notification {
     /// The reported event.
     pub event: NotificationEvent,
+    /// The identity of the alarm, such as `hba-invalid for pg2`. It is empty unless the event is an alarm's.
+    pub alarm: String,
     /// The configured name of the cluster, or `pg-witness` if the event concerns no cluster.
     pub cluster: String,
     /// The name of this host.
@@ -224,6 +244,7 @@ impl Notification {
     ) -> Self {
         Self {
             event,
+            alarm: String::new(),
             cluster: "pg-witness".into(),
             witness: witness.into(),
             title: title.into(),
@@ -252,6 +273,14 @@ impl Notification {
         self.event != self.event.beginning() || is_planned
     }
 
+    /// Returns the problem that the notification begins, repeats or ends.
+    pub fn problem(&self) -> ProblemKey {
+        ProblemKey {
+            event: self.event.beginning(),
+            alarm: self.alarm.clone(),
+        }
+    }
+
     /// Returns `true` if the notification needs an operator's attention.
     pub fn is_warning(&self) -> bool {
         self.event.is_warning() && !self.is_end()
@@ -264,8 +293,8 @@ impl Notification {
         (!self.event.is_of_problem()).then(|| (utc(self.since), self.sequence.to_string()))
     }
 
-    /// Equal for the beginning and the end of the same problem (FNV-1a over event, cluster, witness
-    /// and occurrence).
+    /// Equal for the beginning and the end of the same problem (FNV-1a over event, cluster, witness,
+    /// alarm and occurrence).
     pub fn fingerprint(&self) -> u64 {
         let (time, sequence) = self.occurrence().unwrap_or_default();
         let words = [
@@ -274,6 +303,7 @@ impl Notification {
             &self.cluster,
             "\n",
             &self.witness,
+            &self.alarm,
             &time,
             &sequence,
         ];

@@ -202,8 +202,8 @@ impl NotifierState {
             wall: reactor::wall_clock(),
         };
         let due = watch.observe_configuration(&alarms, moment);
-        self.dispatcher.report_host(due.into_iter().collect());
-        if let Some(lasting) = watch.refresh_configuration(&alarms, moment) {
+        self.dispatcher.report_host(due);
+        for lasting in watch.refresh_configuration(moment) {
             self.dispatcher.refresh(&Rc::new(lasting));
         }
     }

@@ -113,9 +113,8 @@ impl NotificationQueue {
     }
 
     fn forget_refresh(&mut self, newer: &Notification) {
-        let is_same = |it: &Notification| {
-            (it.event, &it.cluster) == (newer.event.beginning(), &newer.cluster)
-        };
+        let is_same =
+            |it: &Notification| it.cluster == newer.cluster && it.problem() == newer.problem();
         self.refreshes.retain(|it| !is_same(it));
     }
 

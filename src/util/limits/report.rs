@@ -144,6 +144,9 @@ pub const SYSLOG_TLS_CHECK_TIME_MAX: Duration = Duration::from_secs(10);
 /// A message that timed out at that point would still be delivered, and then sent again.
 pub const MAIL_CHECK_TIME_MAX: Duration = Duration::from_secs(600);
 
+/// Alarms of one group and cluster that are notified at a time; another waits until one of them is forgotten.
+pub const NOTIFIED_ALARMS_MAX: usize = 64;
+
 /// Notifications that wait for one target; one more drops the oldest of its cluster.
 pub const NOTIFICATIONS_MAX: usize = 64;
 

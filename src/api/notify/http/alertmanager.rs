@@ -19,6 +19,8 @@ struct AlertLabels<'a> {
     cluster: &'a str,
     severity: &'static str,
     witness: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    alarm: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     occurrence: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,6 +53,8 @@ struct Alert<'a> {
 #[serde(rename_all = "camelCase")]
 struct Webhook<'a> {
     event: &'static str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    alarm: &'a str,
     cluster: &'a str,
     witness: &'a str,
     text: &'a str,
@@ -114,6 +118,7 @@ fn labels(notification: &Notification) -> AlertLabels<'_> {
         cluster: &notification.cluster,
         severity,
         witness: &notification.witness,
+        alarm: &notification.alarm,
         occurrence,
         sequence,
     }
@@ -148,6 +153,7 @@ pub(super) fn webhook(notification: &Notification) -> Option<String> {
     };
     encode(&Webhook {
         event: notification.event.as_str(),
+        alarm: &notification.alarm,
         cluster: &notification.cluster,
         witness: &notification.witness,
         text: &format!("{}. {}", notification.title, notification.text),

@@ -8,6 +8,7 @@ use crate::api::notify::notification::NotificationEvent;
 
 fn notification(event: NotificationEvent) -> Notification {
     Notification {
+        alarm: String::new(),
         event,
         cluster: "orders".into(),
         witness: "w1".into(),

@@ -1,10 +1,10 @@
 //! The state of notifications that survives a restart or a power cut. It is in the cluster's
 //! directory:
 //!
-//! * `notifications` has the undelivered notifications and the last reported failover. It is
-//!   replaced atomically.
-//! * An empty marker file exists for each reported problem until its end is reported. Its
-//!   modification time is the start of the problem. Earlier releases know only these files.
+//! * `notifications` has the undelivered notifications, the last reported failover, and the alarms whose
+//!   end has not been reported. It is replaced atomically.
+//! * An empty marker file exists for each other reported problem until its end is reported. Its
+//!   modification time is the start of the problem.
 //!
 //! The markers are written last, so a crash can leave them outdated. The notification that changes a
 //! marker is then still undelivered, and takes precedence.
@@ -23,7 +23,7 @@ use crate::util::limits::NOTIFICATIONS_FILE_BYTES_MAX;
 const FILE: &str = "notifications";
 const NEW_FILE: &str = "notifications.new";
 
-/// The marker file of each kind of problem.
+/// The marker file of each kind of problem. Version 0.9.0 wrote one for each group of alarms too.
 const MARKERS: [(NotificationEvent, &str); 7] = [
     (NotificationEvent::FailoverImpossible, "notified"),
     (NotificationEvent::WritesDown, "notified-writes"),
@@ -81,10 +81,10 @@ impl SavedFiles {
     /// Returns the state of `cluster`, and the number of damaged records that were skipped.
     pub fn decode(&self, cluster: &str) -> (SavedState, usize) {
         let (mut state, damaged) = record::parse(&self.text);
-        state.reported.open = self.markers.clone();
+        state.reported.open.extend(self.markers.clone());
         for Undelivered { notification, .. } in &state.undelivered {
-            let (open, problem) = (&mut state.reported.open, notification.event.beginning());
-            if notification.cluster != cluster || !problem.is_of_problem() {
+            let (open, problem) = (&mut state.reported.open, notification.problem());
+            if notification.cluster != cluster || !problem.event.is_of_problem() {
                 continue;
             }
             if notification.is_end() {
@@ -100,7 +100,7 @@ impl SavedFiles {
     pub fn read(folder: &Path) -> (Self, Option<io::Error>) {
         let since = |file| fs::metadata(folder.join(file)).ok()?.modified().ok();
         let markers = MARKERS.iter();
-        let markers = markers.filter_map(|(problem, file)| Some((*problem, since(file)?)));
+        let markers = markers.filter_map(|(problem, file)| Some(((*problem).into(), since(file)?)));
         let mut bytes = Vec::new();
         let read = File::open(folder.join(FILE)).and_then(|file| {
             file.take(NOTIFICATIONS_FILE_BYTES_MAX)
@@ -129,7 +129,8 @@ impl SavedFiles {
             fs::rename(folder.join(NEW_FILE), folder.join(FILE))?;
             sync_folder()?;
         }
-        for (problem, file) in &MARKERS {
+        for (event, file) in MARKERS {
+            let problem = &event.into();
             let (since, path) = (self.markers.get(problem), folder.join(file));
             if old.is_some_and(|old| old.markers.get(problem) == since) {
                 continue;
@@ -174,7 +175,7 @@ mod tests {
         });
         SavedState {
             reported: Reported {
-                open: open.iter().map(|it| (*it, since())).collect(),
+                open: open.iter().map(|it| ((*it).into(), since())).collect(),
                 last_failover: Some(7),
             },
             undelivered: undelivered.collect(),
@@ -201,6 +202,23 @@ mod tests {
             assert_eq!(read(folder.path()), (state, 0));
             old = Some(files);
         }
+    }
+
+    #[test]
+    fn each_alarm_is_saved_by_its_identity() {
+        let folder = tempfile::tempdir().unwrap();
+        let alarm = |event, host: &str| Notification {
+            event,
+            alarm: format!("maintenance-failed for {host}"),
+            cluster: "orders".into(),
+            ..Notification::test("w", since())
+        };
+        let mut saved = state(&[WritesDown], &[Failover]);
+        let open = ["pg1", "\"é"].map(|host| alarm(NotificationEvent::Alarm, host).problem());
+        saved.reported.open.extend(open.map(|it| (it, since())));
+        saved.undelivered[0].notification = alarm(NotificationEvent::AlarmCleared, "pg2").into();
+        SavedFiles::of(&saved).write(None, folder.path()).unwrap();
+        assert_eq!(read(folder.path()), (saved, 0));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde::Serialize;
 
 use super::{SavedState, Undelivered};
-use crate::api::notify::notification::{Notification, NotificationEvent};
+use crate::api::notify::notification::{Notification, NotificationEvent, ProblemKey};
 use crate::util::json::Object;
 use crate::util::json::encode;
 
@@ -18,8 +18,18 @@ const TIME_MS_MAX: u64 = 253_402_300_799_999;
 
 #[derive(Serialize)]
 #[serde(rename_all = "kebab-case")]
-struct ProgressRecord {
+struct ProgressRecord<'a> {
     last_failover: Option<u64>,
+    alarms: Vec<AlarmRecord<'a>>,
+}
+
+/// An alarm whose end has not been reported.
+#[derive(Serialize)]
+#[serde(rename_all = "kebab-case")]
+struct AlarmRecord<'a> {
+    event: &'static str,
+    alarm: &'a str,
+    since_ms: u64,
 }
 
 #[derive(Serialize)]
@@ -30,6 +40,7 @@ struct UndeliveredRecord<'a> {
     /// Separated by commas, which no mail address contains.
     settled: String,
     event: &'static str,
+    alarm: &'a str,
     cluster: &'a str,
     witness: &'a str,
     title: &'a str,
@@ -42,11 +53,21 @@ struct UndeliveredRecord<'a> {
 
 /// Returns the content of the file.
 pub(super) fn text(state: &SavedState) -> String {
-    if state.reported.last_failover.is_none() && state.undelivered.is_empty() {
+    let open = state.reported.open.iter();
+    let alarms = Vec::from_iter(
+        open.filter(|(it, _)| !it.alarm.is_empty())
+            .map(|(key, since)| AlarmRecord {
+                event: key.event.as_str(),
+                alarm: &key.alarm,
+                since_ms: ms(*since),
+            }),
+    );
+    if state.reported.last_failover.is_none() && alarms.is_empty() && state.undelivered.is_empty() {
         return String::new();
     }
     let progress = encode(&ProgressRecord {
         last_failover: state.reported.last_failover,
+        alarms,
     });
     let lines = progress
         .into_iter()
@@ -54,13 +75,17 @@ pub(super) fn text(state: &SavedState) -> String {
     lines.map(|line| line + "\n").collect()
 }
 
-/// Returns the state in the file, without the open problems, and the number of damaged lines.
+/// Returns the state in the file, without the problems that have a marker, and the number of damaged lines.
 pub(super) fn parse(text: &str) -> (SavedState, usize) {
     let (mut state, mut damaged) = (SavedState::default(), 0_usize);
     for (index, object) in text.lines().map(Object::parse).enumerate() {
         match object {
             Some(progress) if index == 0 => {
                 state.reported.last_failover = progress.get(&["last-failover"]);
+                state.reported.open = progress
+                    .objects("alarms")
+                    .filter_map(|it| open_alarm(&it))
+                    .collect();
             }
             _ => match object.as_ref().and_then(undelivered) {
                 Some(undelivered) => state.undelivered.push(undelivered),
@@ -71,17 +96,32 @@ pub(super) fn parse(text: &str) -> (SavedState, usize) {
     (state, damaged)
 }
 
-fn line(undelivered: &Undelivered) -> Option<String> {
-    let ms = |time: SystemTime| {
-        let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-        u64::try_from(since_epoch.as_millis()).unwrap_or(TIME_MS_MAX)
+fn ms(time: SystemTime) -> u64 {
+    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since_epoch.as_millis()).unwrap_or(TIME_MS_MAX)
+}
+
+fn time(json: &Object<'_>, name: &str) -> Option<SystemTime> {
+    let ms = json.get(&[name]).filter(|ms| *ms <= TIME_MS_MAX)?;
+    UNIX_EPOCH.checked_add(Duration::from_millis(ms))
+}
+
+fn open_alarm(json: &Object<'_>) -> Option<(ProblemKey, SystemTime)> {
+    let key = ProblemKey {
+        event: NotificationEvent::named(&json.get::<String>(&["event"])?)?,
+        alarm: json.get(&["alarm"])?,
     };
+    Some((key, time(json, "since-ms")?))
+}
+
+fn line(undelivered: &Undelivered) -> Option<String> {
     let notification = &undelivered.notification;
     encode(&UndeliveredRecord {
         target: &undelivered.target,
         destination: undelivered.destination,
         settled: undelivered.settled.join(","),
         event: notification.event.as_str(),
+        alarm: &notification.alarm,
         cluster: &notification.cluster,
         witness: &notification.witness,
         title: &notification.title,
@@ -95,10 +135,7 @@ fn line(undelivered: &Undelivered) -> Option<String> {
 
 fn undelivered(json: &Object<'_>) -> Option<Undelivered> {
     let text = |name| json.get::<String>(&[name]);
-    let time = |name| {
-        let ms = json.get(&[name]).filter(|ms| *ms <= TIME_MS_MAX)?;
-        UNIX_EPOCH.checked_add(Duration::from_millis(ms))
-    };
+    let time = |name| time(json, name);
     Some(Undelivered {
         target: text("target")?,
         destination: json.get(&["destination"])?,
@@ -108,6 +145,7 @@ fn undelivered(json: &Object<'_>) -> Option<Undelivered> {
             .collect(),
         notification: Rc::new(Notification {
             event: NotificationEvent::named(&text("event")?)?,
+            alarm: text("alarm").unwrap_or_default(),
             cluster: text("cluster")?,
             witness: text("witness")?,
             title: text("title")?,

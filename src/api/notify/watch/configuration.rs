@@ -1,81 +1,65 @@
-//! Decides when to notify of a refused reload or a skipped file. That is one problem of this host, however
+//! Decides when to notify of a refused reload or a skipped file. Each is a problem of this host, however
 //! many clusters it serves. Pure.
 //!
-//! The host has no directory of its own, so the problem is saved with every cluster, and restored from any.
+//! The host has no directory of its own, so these problems are saved with every cluster, and restored from any.
 
-use super::problem::{ProblemChange, ProblemPhase, ProblemState, ProblemWatch};
+use super::alarms::{AlarmChange, AlarmsWatch};
+use super::problem::{ProblemPhase, ProblemState};
 use super::{BothClocks, ClustersWatch, PROBLEM_TIME};
 use crate::api::notify::notification::{Notification, NotificationEvent};
 use crate::failover::{Note, Topic};
 
-/// The event that begins the problem.
-pub(super) const EVENT: NotificationEvent = NotificationEvent::ConfigurationRefused;
+/// The event that begins such a problem.
+const EVENT: NotificationEvent = NotificationEvent::ConfigurationRefused;
 
 /// The reports about the configuration.
-#[derive(Default)]
 pub(super) struct ConfigurationWatch {
-    pub problem: ProblemWatch,
+    pub alarms: AlarmsWatch,
     /// Whether the cluster of a skipped file is not served.
     pub lacks_cluster: bool,
 }
 
+impl Default for ConfigurationWatch {
+    fn default() -> Self {
+        Self {
+            alarms: AlarmsWatch::new(EVENT, ProblemState::Present),
+            lacks_cluster: false,
+        }
+    }
+}
+
 impl ClustersWatch {
-    /// Records the `alarms` of the process, and returns the notification that is due.
+    /// Records the `alarms` of the process, and returns the notifications that are due.
     pub fn observe_configuration(
         &mut self,
         alarms: &[Note],
         moment: BothClocks,
-    ) -> Option<Notification> {
+    ) -> Vec<Notification> {
         let watch = &mut self.configuration;
         watch.lacks_cluster = alarms.iter().any(|it| it.is_about(Topic::FileSkipped));
-        let state = if alarms.is_empty() {
-            ProblemState::Absent
-        } else {
-            ProblemState::Present
-        };
-        let change = watch.problem.observe(state, self.after, moment);
-        let change = change.or(watch.problem.count_alarms(alarms.len()))?;
-        Some(self.notification(change, alarms, moment))
+        let due = watch
+            .alarms
+            .observe(alarms.iter(), false, self.after, moment);
+        Vec::from_iter(due.into_iter().map(|it| self.notification(it, moment)))
     }
 
-    /// Returns the reported problem once a minute while it lasts; see [`ClustersWatch::refresh`].
-    pub fn refresh_configuration(
-        &mut self,
-        alarms: &[Note],
-        moment: BothClocks,
-    ) -> Option<Notification> {
-        let change = self.configuration.problem.refresh(moment.now)?;
-        Some(self.notification(change, alarms, moment))
+    /// Returns each reported alarm once a minute while it lasts; see [`ClustersWatch::refresh`].
+    pub fn refresh_configuration(&mut self, moment: BothClocks) -> Vec<Notification> {
+        let due = self.configuration.alarms.refresh(moment.now);
+        Vec::from_iter(due.into_iter().map(|it| self.notification(it, moment)))
     }
 
-    fn notification(
-        &self,
-        change: ProblemChange,
-        alarms: &[Note],
-        moment: BothClocks,
-    ) -> Notification {
-        let (event, until, title) = match change.phase {
-            ProblemPhase::Ended(end) => (EVENT.end(), end, "the configuration is in effect again"),
-            _ => (
-                EVENT,
-                moment.wall_after(PROBLEM_TIME),
-                "the configuration has an error",
-            ),
+    fn notification(&self, due: AlarmChange, moment: BothClocks) -> Notification {
+        let (event, until) = match due.change.phase {
+            ProblemPhase::Ended(end) => (EVENT.end(), end),
+            _ => (EVENT, moment.wall_after(PROBLEM_TIME)),
         };
-        let text = match alarms {
-            [] => "Every file of the configuration is applied.".into(),
-            [only] => only.with_next_step(),
-            [first, ..] => format!(
-                "There are {} errors; see the status command. {}",
-                alarms.len(),
-                first.with_next_step()
-            ),
-        };
-        let title = format!("{}: {title}", self.witness);
+        let title = format!("{}: {}", self.witness, due.title());
         Notification {
-            since: change.since,
+            alarm: due.problem.alarm,
+            since: due.change.since,
             until,
-            ..Notification::of_host(event, &title, text, &self.witness, moment.wall)
+            ..Notification::of_host(event, &title, due.text, &self.witness, moment.wall)
         }
     }
 }
@@ -101,21 +85,25 @@ mod tests {
         };
         let (mut watch, mut reported) = (restart(&Reported::default()), Vec::new());
         // One character for each minute: the number of alarms, or `r` for a restart.
-        for (minute, step) in (0..).zip("1000000000111122r22r000".chars()) {
+        for (minute, step) in (0..).zip("1000000000111r222r2r000".chars()) {
             let Some(count) = step.to_digit(10) else {
                 watch = restart(&watch.reported("orders"));
                 continue;
             };
-            let alarms = vec![Note::new(Level::Alarm, "Typo."); count as usize];
+            let typo = |file| Note::new(Level::Alarm, "Typo.").concerning(&file);
+            let alarms = Vec::from_iter((0..count).map(typo));
             let time = Duration::from_secs(60 * minute);
             let moment = BothClocks {
                 now: start + time,
                 wall: UNIX_EPOCH + time,
             };
             let due = watch.observe_configuration(&alarms, moment);
-            reported.extend(due.map(|it| (minute, it.event.as_str())));
+            reported.extend(due.iter().map(|it| (minute, it.event.as_str())));
         }
         let (refused, accepted) = (EVENT.as_str(), EVENT.end().as_str());
-        assert_eq!(reported, [(12, refused), (14, refused), (22, accepted)]);
+        assert_eq!(
+            reported,
+            [(12, refused), (16, refused), (22, accepted), (22, accepted)]
+        );
     }
 }

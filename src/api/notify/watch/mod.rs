@@ -6,20 +6,21 @@
 //! failover. `problem` has the rules for both, including those for flapping. A loss of committed
 //! entries is reported at once, because the witness may recover from it sooner (S13).
 
+mod alarms;
 mod certificates;
 mod configuration;
+mod findings;
 mod problem;
-mod tracks;
 mod wording;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use self::configuration::ConfigurationWatch;
+use self::findings::FindingsWatch;
 use self::problem::{ProblemState, ProblemWatch};
-use self::tracks::Tracks;
 use self::wording::Wording;
-use super::notification::{Notification, NotificationEvent};
+use super::notification::{Notification, NotificationEvent, ProblemKey};
 use crate::appliance::update::events::UpdateEvent;
 use crate::failover::{Assessment, Failover, FailoverAnswer, Level, Verdict, Writes, WritesAnswer};
 use crate::reactor::Instant;
@@ -74,8 +75,8 @@ pub struct ClusterState<'a> {
     pub has_diverged: bool,
 }
 
-/// The start of each problem that was reported and has not ended, by the event that began it.
-pub type OpenProblems = BTreeMap<NotificationEvent, SystemTime>;
+/// The start of each problem that was reported and has not ended.
+pub type OpenProblems = BTreeMap<ProblemKey, SystemTime>;
 
 /// The problems and failovers of a cluster that have caused a notification.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -103,7 +104,7 @@ struct ClusterWatch {
     was_ready: bool,
     failover: ProblemWatch,
     writes: ProblemWatch,
-    tracks: Tracks,
+    findings: FindingsWatch,
     /// The number of the last known change of primary. Changes before the first check are not
     /// reported.
     last_failover: Option<u64>,
@@ -182,16 +183,15 @@ impl ClustersWatch {
     /// started.
     pub fn recall(&mut self, cluster: &str, reported: &Reported, now: Instant) {
         let watch = self.clusters.entry(cluster.into()).or_default();
-        let since = |problem| reported.open.get(&problem).copied();
+        let since = |event: NotificationEvent| reported.open.get(&event.into()).copied();
         watch
             .failover
             .recall(since(NotificationEvent::FailoverImpossible), now);
         watch
             .writes
             .recall(since(NotificationEvent::WritesDown), now);
-        watch.tracks.recall(&reported.open, now);
-        let of_host = &mut self.configuration.problem;
-        of_host.recall(since(configuration::EVENT), now);
+        watch.findings.recall(&reported.open, now);
+        self.configuration.alarms.recall(&reported.open, now);
         if reported.last_failover.is_some() {
             (watch.last_failover, watch.is_recalled) = (reported.last_failover, true);
         }
@@ -205,13 +205,13 @@ impl ClustersWatch {
         let problems = [
             (NotificationEvent::FailoverImpossible, &watch.failover),
             (NotificationEvent::WritesDown, &watch.writes),
-            (configuration::EVENT, &self.configuration.problem),
         ];
         let open = problems
             .iter()
-            .filter_map(|(event, it)| Some((*event, it.open_since()?)));
+            .filter_map(|(event, it)| Some(((*event).into(), it.open_since()?)));
+        let open = open.chain(self.configuration.alarms.open());
         Reported {
-            open: open.chain(watch.tracks.open()).collect(),
+            open: open.chain(watch.findings.open()).collect(),
             last_failover: watch.last_failover,
         }
     }
@@ -273,7 +273,7 @@ impl ClustersWatch {
             state,
             moment,
         };
-        watch.tracks.observe(cluster, self.after, &wording)
+        watch.findings.observe(cluster, self.after, &wording)
     }
 
     /// Returns the reported problems of a cluster that still last, once a minute. Alertmanager keeps
@@ -292,7 +292,7 @@ impl ClustersWatch {
             .writes
             .level
             .and_then(|_| watch.writes.refresh(moment.now));
-        let mut lasting = watch.tracks.refresh(&wording);
+        let mut lasting = watch.findings.refresh(&wording);
         lasting.extend(verdict.map(|it| wording.verdict(it)));
         lasting.extend(writes.map(|it| wording.writes(it)));
         lasting

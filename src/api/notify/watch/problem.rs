@@ -67,8 +67,6 @@ struct Report {
     reported: Instant,
     /// When the problem was last reported or refreshed.
     refreshed: Instant,
-    /// The largest number of simultaneous alarms, once they have been counted.
-    alarms_max: Option<usize>,
 }
 
 /// The recent periods in which the problem was present.
@@ -146,13 +144,11 @@ impl ProblemWatch {
         }
     }
 
-    /// Returns a reminder if the reported problem has more alarms than ever before. A tolerated alarm
-    /// would otherwise delay the notification of the next one by a day.
-    pub(super) fn count_alarms(&mut self, count: usize) -> Option<ProblemChange> {
-        let report = self.report.as_mut().filter(|_| count > 0)?;
-        let before = report.alarms_max.unwrap_or(count);
-        report.alarms_max = Some(before.max(count));
-        (count > before).then(|| report.change(ProblemPhase::Reminder))
+    /// Returns `true` if the problem has been absent for so long that a return would begin a new series.
+    pub(super) fn is_forgotten(&self, after: Duration, now: Instant) -> bool {
+        let memory = after.saturating_mul(MEMORY_FACTOR);
+        let is_long = |since| now.saturating_duration_since(since) > memory;
+        self.report.is_none() && matches!(self.period, Some((false, since)) if is_long(since))
     }
 
     /// Updates the series, and returns for how long the problem has been present or absent.
@@ -224,7 +220,6 @@ impl Report {
             since,
             reported: now,
             refreshed: now,
-            alarms_max: None,
         }
     }
 
@@ -307,14 +302,6 @@ mod tests {
             let [reported, resolved] = flap(present_s, cycle_s, verdict);
             assert_eq!((reported.len(), resolved.len()), (alerts, alerts));
         }
-    }
-
-    #[test]
-    fn further_alarm_of_a_reported_problem_is_reported_once() {
-        let mut watch = ProblemWatch::default();
-        watch.recall(Some(UNIX_EPOCH), Instant::now());
-        let reminders = [1, 1, 2, 1, 2].map(|count| watch.count_alarms(count).is_some());
-        assert_eq!(reminders, [false, false, true, false, false]);
     }
 
     #[test]

@@ -2,11 +2,14 @@
 //!
 //! A text begins with the cluster's condition. It ends with the remedy, which may end with a command.
 
+use super::alarms::AlarmChange;
 use super::certificates::DESCRIBED_MAX;
 use super::problem::{ProblemChange, ProblemPhase};
 use super::{BothClocks, ClusterState, PROBLEM_TIME};
 use crate::api::notify::notification::{Notification, NotificationEvent};
-use crate::failover::{CertificateState, Failover, FailoverAnswer, Verdict, WatchedCertificate};
+use crate::failover::{
+    CertificateState, Failover, FailoverAnswer, Trigger, Verdict, WatchedCertificate,
+};
 use crate::util::logging::utc_seconds;
 
 /// Creates the notifications about one cluster at one moment.
@@ -24,9 +27,9 @@ impl Wording<'_> {
         let verdict = with_remedy(self.state.verdict);
         let text = format!("{why}Data lost: {loss}. Would another failover work now? {verdict}");
         let occurrence = self.occurrence(NotificationEvent::Failover, "", text);
-        let planned_end = failover
-            .is_of_maintenance
-            .then(|| failover.at.min(occurrence.at));
+        let is_planned =
+            failover.is_of_maintenance || failover.trigger == Some(Trigger::Switchover);
+        let planned_end = is_planned.then(|| failover.at.min(occurrence.at));
         Notification {
             title: failover.to_string(),
             since: planned_end.unwrap_or(failover.at),
@@ -125,52 +128,13 @@ impl Wording<'_> {
         )
     }
 
-    /// Returns a notification about lapsed protections. It quotes one alarm, because that may end with a command.
-    pub(super) fn protections(&self, change: ProblemChange, lapses: &[String]) -> Notification {
-        let (title, text) = match lapses {
-            [] => (
-                "no protection is lapsed any more",
-                "Every enabled protection can act.".into(),
-            ),
-            [only] => ("a protection has lapsed", only.clone()),
-            [first, ..] => (
-                "several protections have lapsed",
-                format!("The status command lists them all. {first}"),
-            ),
-        };
-        self.problem(NotificationEvent::ProtectionLapsed, change, title, text)
-    }
-
-    /// Returns a notification about the alarms of the audit. It quotes as many as one PostgreSQL cluster can have.
-    pub(super) fn audit(&self, change: ProblemChange, alarms: &[String]) -> Notification {
-        let (title, text) = if alarms.is_empty() {
-            (
-                "the audit has no alarm any more",
-                "No problem with archiving, roles, libraries or pg_hba.conf is known.".into(),
-            )
-        } else {
-            (
-                "the audit has found a problem",
-                alarms.get(..4).unwrap_or(alarms).join(". "),
-            )
-        };
-        self.problem(NotificationEvent::AuditAlarm, change, title, text)
-    }
-
-    /// Returns a notification about the other alarms. It quotes one, because that may end with a command.
-    pub(super) fn alarms(&self, change: ProblemChange, alarms: &[String]) -> Notification {
-        let (title, text) = match alarms {
-            [] => (
-                "the alarm has ended",
-                "The cause of the alarm is gone.".into(),
-            ),
-            [only] => ("there is an alarm", only.clone()),
-            [first, ..] => (
-                "there are several alarms",
-                format!("The status command lists them all. {first}"),
-            ),
-        };
-        self.problem(NotificationEvent::Alarm, change, title, text)
+    /// Returns a notification about one alarm.
+    pub(super) fn alarm(&self, due: AlarmChange) -> Notification {
+        let title = due.title();
+        Notification {
+            alarm: due.problem.alarm,
+            ..self.problem(due.problem.event, due.change, &title, due.text)
+        }
     }
 
     fn problem(

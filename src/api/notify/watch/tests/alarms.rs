@@ -86,6 +86,30 @@ fn every_alarm_reaches_every_channel() {
     }
 }
 
+#[test]
+fn alarm_that_replaces_another_is_an_incident_of_its_own() {
+    let (mut watch, start) = (new_watch(), Instant::now());
+    let mut all = Vec::new();
+    for (step, host) in (0..).zip(["pg2", "pg1"]) {
+        let mut cluster = Case::healthy().judged();
+        let alarm = Note::new(Level::Alarm, "").about(Topic::MaintenanceFailed);
+        cluster.notes.push(alarm.concerning(&host));
+        let now = start + Duration::from_secs(300 * step);
+        all.extend(notified(&mut watch, &cluster, now));
+        let saved = watch.reported("orders");
+        watch = new_watch();
+        watch.recall("orders", &saved, now);
+    }
+    let expected = [
+        "orders: maintenance-failed for pg2",
+        "orders: maintenance-failed for pg1",
+        "orders: maintenance-failed for pg2 has ended",
+    ];
+    assert_eq!(Vec::from_iter(all.iter().map(|it| &it.title)), expected);
+    assert_eq!(all[0].fingerprint(), all[2].fingerprint());
+    assert_ne!(all[0].fingerprint(), all[1].fingerprint());
+}
+
 fn standby_away(seconds: u64) -> Assessment {
     let mut case = Case::healthy();
     lose_standby(&mut case);
@@ -137,12 +161,19 @@ fn excuse_of_one_site_hides_no_other_from_nagios() {
 }
 
 #[test]
-fn switchover_of_maintain_is_notified_as_over() {
-    for is_of_maintenance in [false, true] {
+fn switchover_is_notified_as_over() {
+    use crate::failover::Trigger::{ManualFailover, Switchover};
+    for (is_of_maintenance, trigger, is_planned) in [
+        (false, None, false),
+        (false, Some(ManualFailover), false),
+        (false, Some(Switchover), true),
+        (true, None, true),
+    ] {
         let (mut watch, cluster) = (new_watch(), Case::healthy().judged());
         notified(&mut watch, &cluster, Instant::now());
         let failovers = [Failover {
             is_of_maintenance,
+            trigger,
             ..failover(1, Some("pg0"))
         }];
         let state = ClusterState {
@@ -160,6 +191,6 @@ fn switchover_of_maintain_is_notified_as_over() {
         let sent = watch.observe(state, moment)[0].sent_at(moment.wall + AFTER);
         assert_eq!(sent.event, NotificationEvent::Failover);
         let is_over = [sent.is_end(), !sent.is_warning(), sent.until <= moment.wall];
-        assert_eq!(is_over, [is_of_maintenance; 3]);
+        assert_eq!(is_over, [is_planned; 3]);
     }
 }

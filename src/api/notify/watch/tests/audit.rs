@@ -33,14 +33,13 @@ fn audit_alarm_is_reported_once_and_outlasts_an_outage() {
             wall: UNIX_EPOCH + time,
         };
         let notifications = watch.observe_findings(state, &cluster, moment);
-        reported.extend(notifications.iter().map(|it| (minute, it.event.as_str())));
+        reported.extend(notifications.iter().map(|it| (minute, it.title.clone())));
     }
-    assert_eq!(
-        reported,
-        [
-            (1, "audit-alarm"),
-            (4, "audit-alarm"),
-            (14, "audit-cleared")
-        ]
-    );
+    let expected = [
+        (1, "orders: role-expired"),
+        (4, "orders: archiving-stalled"),
+        (13, "orders: archiving-stalled has ended"),
+        (14, "orders: role-expired has ended"),
+    ];
+    assert_eq!(reported, expected.map(|(at, title)| (at, title.into())));
 }

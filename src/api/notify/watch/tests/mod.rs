@@ -28,7 +28,7 @@ fn failover(number: u64, from: Option<&str>) -> Failover {
 
 fn open_since(since: SystemTime) -> Reported {
     Reported {
-        open: [(NotificationEvent::FailoverImpossible, since)]
+        open: [(NotificationEvent::FailoverImpossible.into(), since)]
             .into_iter()
             .collect(),
         last_failover: None,
