@@ -11,6 +11,7 @@ pub mod json;
 pub mod metrics;
 pub(crate) mod nagios;
 mod overview;
+mod severity;
 pub(crate) mod summary;
 pub(crate) mod table;
 #[cfg(test)]

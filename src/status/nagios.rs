@@ -1,8 +1,9 @@
 //! The status as the one line of a Nagios plugin: state, sentence and performance data.
 
+use super::severity::severity;
 use super::summary::{Summary, worst_of};
 use super::{Overview, Watcher};
-use crate::failover::{CheckState, FailoverAnswer, Level, Verdict, Writes, WritesReason};
+use crate::failover::{CheckState, FailoverAnswer, Verdict, Writes, WritesReason};
 use crate::util::format::seconds;
 
 /// The states of a plugin. The index of each is its exit status.
@@ -72,15 +73,13 @@ fn of_host(watcher: &Watcher) -> Option<(&str, &str)> {
     Some(("this host", &watcher.alarms.first()?.text))
 }
 
-/// An outage is WARNING until the deadline for a failover, and CRITICAL after it.
-fn state(answer: FailoverAnswer, outage: Option<Level>, has_alarm: bool) -> &'static str {
+fn state(severity: FailoverAnswer) -> &'static str {
     let [ok, warning, critical, unknown] = STATES;
-    match (answer, outage) {
-        (FailoverAnswer::No, _) | (_, Some(Level::Alarm)) => critical,
-        (FailoverAnswer::UnderWay, _) | (_, Some(_)) => warning,
-        (FailoverAnswer::Unknown, None) => unknown,
-        (FailoverAnswer::Yes, None) if has_alarm => warning,
-        (FailoverAnswer::Yes, None) => ok,
+    match severity {
+        FailoverAnswer::Yes => ok,
+        FailoverAnswer::UnderWay => warning,
+        FailoverAnswer::No => critical,
+        FailoverAnswer::Unknown => unknown,
     }
 }
 
@@ -103,15 +102,10 @@ fn line(
         }
         _ => worst.clone(),
     };
-    let state = state(
-        if worst.is_excused {
-            FailoverAnswer::UnderWay
-        } else {
-            worst.answer
-        },
-        outage.and_then(|(.., writes)| writes.level),
-        alarm.is_some() || full.is_some(),
-    );
+    let answers = clusters
+        .iter()
+        .map(|(_, verdict, writes)| (*verdict, *writes));
+    let state = state(severity(answers, alarm.is_some()));
     let duration = |ms: Option<u64>| {
         ms.map(|ms| format!(" (for {})", seconds(ms)))
             .unwrap_or_default()
@@ -177,7 +171,7 @@ fn text(sentence: &str) -> String {
 mod tests {
     use super::*;
     use crate::failover::{
-        Assessment, Note, Raft, Replication, Scope, ScopeAssessment, Server, VerdictReason,
+        Assessment, Level, Note, Raft, Replication, Scope, ScopeAssessment, Server, VerdictReason,
     };
     use crate::status::summary::ClusterSummary;
 

@@ -1,5 +1,6 @@
 //! One line for each cluster: what a person with many clusters reads first.
 
+use super::severity::severity;
 use super::{Overview, Watcher};
 use crate::failover::{
     Assessment, CheckState, Condition, FailoverAnswer, Level, Verdict, VerdictReason, Writes,
@@ -52,6 +53,11 @@ impl ClusterSummary {
         }
     }
 
+    /// Returns the answer whose color the line has.
+    pub fn severity(&self) -> FailoverAnswer {
+        severity([(&self.failover, &self.writes)], self.alarm.is_some())
+    }
+
     /// Whether it is a yes with an alarm.
     pub fn is_alarming(&self) -> bool {
         self.failover.answer == FailoverAnswer::Yes && self.alarm.is_some()
@@ -90,6 +96,13 @@ impl Summary {
         )
     }
 
+    /// Returns the answer whose color the headline has.
+    pub fn severity(&self) -> FailoverAnswer {
+        let clusters = || self.clusters.iter();
+        let has_alarm = clusters().any(|it| it.alarm.is_some()) || !self.watcher.alarms.is_empty();
+        severity(clusters().map(|it| (&it.failover, &it.writes)), has_alarm)
+    }
+
     /// How many clusters have that answer.
     pub fn count(&self, answer: FailoverAnswer) -> usize {
         let answers = self.clusters.iter().map(|line| line.failover.answer);
@@ -113,6 +126,14 @@ impl Summary {
 }
 
 impl Overview {
+    /// Returns the answer whose color the headline has.
+    pub fn severity(&self) -> FailoverAnswer {
+        let clusters = || self.clusters.iter();
+        let has_alarm =
+            clusters().any(|it| it.alarm().is_some()) || !self.watcher.alarms.is_empty();
+        severity(clusters().map(|it| (&it.failover, &it.writes)), has_alarm)
+    }
+
     /// The worst of all clusters' verdicts, with the cluster's name if there are several.
     pub fn worst(&self) -> Verdict {
         let clusters = self.clusters.iter();

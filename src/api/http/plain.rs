@@ -12,9 +12,8 @@ use crate::util::format::seconds;
 
 /// The clusters, the worst first, each with a link to its details.
 pub(super) fn list(summary: &Summary) -> impl Iterator<Item = String> {
-    let answers = summary.clusters.iter().map(table::listed_answer);
-    let answer = answers.max().unwrap_or(FailoverAnswer::No);
-    let head = head(&summary.sentence(), tone(answer), &summary.sentence(), &[]);
+    let sentence = summary.sentence();
+    let head = head(&sentence, tone(summary.severity()), &sentence, &[]);
     let rows = summary.clusters.iter().map(row);
     let alarm = |it: &Note| format!("<p>Alarm: {}</p>\n", escaped(&it.with_next_step()));
     let alarms: String = summary.watcher.listed_alarms().map(alarm).collect();
@@ -26,7 +25,7 @@ pub(super) fn list(summary: &Summary) -> impl Iterator<Item = String> {
 fn row(line: &ClusterSummary) -> String {
     format!(
         "<li class=\"{}\"><a href=\"/status.html?cluster={}\"><b>{}</b> <span>{}</span> <span>{}</span></a></li>\n",
-        tone(table::listed_answer(line)),
+        tone(line.severity()),
         encoded(&line.cluster),
         escaped(&line.cluster),
         escaped(&table::listed(line)),
@@ -42,7 +41,7 @@ pub(super) fn details(overview: &Overview) -> impl Iterator<Item = String> {
     let worst = overview.worst();
     let cluster = overview.clusters.first();
     let writes = cluster.map(|cluster| &cluster.writes);
-    let (tone, headline) = headline(&worst, cluster);
+    let (tone, headline) = (tone(overview.severity()), headline(&worst, cluster));
     let below: Vec<String> = once(format!("Failover: {}", worst.sentence))
         .chain(writes.map(|writes| format!("Writes: {}", writes.sentence)))
         .collect();
@@ -63,10 +62,8 @@ pub(super) fn details(overview: &Overview) -> impl Iterator<Item = String> {
         .chain(once(END.into()))
 }
 
-/// Returns the class and the text of the headline, as the script of `page.html` chooses them.
-fn headline(verdict: &Verdict, cluster: Option<&Assessment>) -> (&'static str, String) {
-    let outage = cluster.and_then(|it| it.writes.level);
-    let tone = tone(table::with_outage(verdict.answer, outage));
+/// Returns the headline, as the script of `page.html` chooses it.
+fn headline(verdict: &Verdict, cluster: Option<&Assessment>) -> String {
     let condition = cluster.map(|it| it.condition.sentence.as_str());
     let text = condition
         .filter(|it| !it.is_empty())
@@ -77,9 +74,9 @@ fn headline(verdict: &Verdict, cluster: Option<&Assessment>) -> (&'static str, S
             FailoverAnswer::No => "A failover would not work.",
         });
     if table::marked(verdict) {
-        (tone, format!("{text} ({})", table::MARK))
+        format!("{text} ({})", table::MARK)
     } else {
-        (tone, text.into())
+        text.into()
     }
 }
 
@@ -192,10 +189,12 @@ mod tests {
             let mut case = Case::healthy();
             change(&mut case);
             let cluster = case.judged();
-            assert_eq!(
-                headline(&cluster.failover, Some(&cluster)),
-                (tone, text.into())
-            );
+            assert_eq!(headline(&cluster.failover, Some(&cluster)), text);
+            let overview = Overview {
+                watcher: Watcher::default(),
+                clusters: vec![cluster],
+            };
+            assert_eq!(super::tone(overview.severity()), tone);
         }
     }
 

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::layout::{Style, WIDTH, cut};
-use super::verdict::{MARK, marked, with_outage};
+use super::verdict::{MARK, marked};
 use super::{Detail, process};
 use crate::failover::FailoverAnswer;
 use crate::status::summary::{ClusterSummary, Summary};
@@ -54,13 +54,12 @@ pub fn listed(line: &ClusterSummary) -> String {
 
 /// Returns the count of clusters, followed by the worst one unless all have a plain Yes.
 fn short(summary: &Summary, style: Style) -> String {
-    let is_notable = |line: &&ClusterSummary| {
-        listed_answer(line) != FailoverAnswer::Yes || marked(&line.failover)
-    };
+    let is_notable =
+        |line: &&ClusterSummary| line.severity() != FailoverAnswer::Yes || marked(&line.failover);
     match summary.clusters.iter().find(is_notable) {
         Some(line) => {
             let worst = style.answer(
-                listed_answer(line),
+                line.severity(),
                 &format!("{}: {}", line.cluster, listed(line)),
             );
             format!("{} {worst}\n", summary.sentence())
@@ -74,18 +73,8 @@ fn row(line: &ClusterSummary, width: usize, style: Style) -> String {
     let since = line.failover.since_ms.map_or_else(|| "-".into(), seconds);
     let room = WIDTH - width - SINCE_WIDTH - 6;
     let sentence = format!("{:room$}", cut(&listed(line), room));
-    let sentence = style.answer(listed_answer(line), &sentence);
+    let sentence = style.answer(line.severity(), &sentence);
     format!("  {name:width$}  {sentence}  {since:>SINCE_WIDTH$}\n")
-}
-
-/// Returns the answer that gives a line its colour: the verdict, unless an outage or an alarm is worse.
-pub fn listed_answer(line: &ClusterSummary) -> FailoverAnswer {
-    let answer = if line.is_alarming() {
-        FailoverAnswer::UnderWay
-    } else {
-        line.failover.answer
-    };
-    with_outage(answer, line.writes.level)
 }
 
 fn footer(summary: &Summary, style: Style) -> String {

@@ -8,9 +8,9 @@ pub(crate) use self::layout::{Columns, wrap};
 pub use self::layout::{Style, cut};
 #[cfg(test)]
 pub use self::layout::{TABLE_WIDTH, WIDTH};
-pub use self::list::{listed, listed_answer, summary};
+pub use self::list::{listed, summary};
 use self::verdict::TimePosition;
-pub use self::verdict::{MARK, marked, with_outage};
+pub use self::verdict::{MARK, marked};
 pub use self::views::{health, members, topology};
 use super::Overview;
 use crate::failover::{Assessment, what_if};

@@ -2,7 +2,8 @@
 
 use super::layout::{Style, TABLE_WIDTH, WIDTH, paragraph};
 use super::notes::remedy;
-use crate::failover::{Assessment, FailoverAnswer, Level, Verdict, WritesAnswer};
+use crate::failover::{Assessment, FailoverAnswer, Verdict, WritesAnswer};
+use crate::status::severity::severity;
 use crate::util::format::seconds;
 
 /// The words that mark a Yes for which a check could not be made.
@@ -13,13 +14,12 @@ pub fn marked(verdict: &Verdict) -> bool {
     verdict.answer == FailoverAnswer::Yes && !verdict.unchecked.is_empty()
 }
 
-/// Returns the answer that gives a headline its colour: the verdict, unless an outage is worse.
-pub fn with_outage(answer: FailoverAnswer, outage: Option<Level>) -> FailoverAnswer {
-    match outage {
-        Some(Level::Alarm) => FailoverAnswer::No,
-        Some(_) => answer.max(FailoverAnswer::UnderWay),
-        None => answer,
-    }
+/// Returns the answer whose color a headline has.
+fn color(cluster: &Assessment) -> FailoverAnswer {
+    severity(
+        [(&cluster.failover, &cluster.writes)],
+        cluster.alarm().is_some(),
+    )
 }
 
 /// Where the failover time is printed.
@@ -59,7 +59,7 @@ pub(super) fn text(
         &sentence,
         &aside(verdict.since_ms, marked(verdict)),
     );
-    let mut out = style.answer(with_outage(verdict.answer, writes.level), &first) + "\n";
+    let mut out = style.answer(color(cluster), &first) + "\n";
     if let Some(found) = &verdict.remedy {
         remedy(found, &mut out);
     }
@@ -118,7 +118,7 @@ pub(super) fn short(cluster: &Assessment, style: Style) -> String {
     let alarm = alarm.map(|it| style.level(Some(it.level), &format!(" Alarm: {}", it.text)));
     format!(
         "{} {}{}\n",
-        style.answer(with_outage(verdict.answer, writes.level), &first),
+        style.answer(color(cluster), &first),
         style.level(writes.level, &second),
         alarm.unwrap_or_default()
     )

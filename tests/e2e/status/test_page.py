@@ -116,6 +116,19 @@ def test_a_healthy_cluster_shows_nothing_amber(chromium):
         assert browser.evaluate(AMBER)
 
 
+def test_colors_are_those_of_nagios(chromium):
+    """An alarm and excused maintenance are both WARNING."""
+    alarming, excused = recorded("healthy"), recorded("no")
+    alarming["notes"] = [{"level": "alarm", "text": "On pg1, the disk of pg_wal is 96 % full."}]
+    excused["failover"]["excused"] = True
+    for cluster, tone in ((alarming, "wary"), (excused, "wary"), (recorded("no"), "bad")):
+        for clusters in ([cluster], [cluster, recorded("healthy", "other")]):
+            with Pretender(clusters) as site, chromium.open(site.url) as browser:
+                browser.await_text("#verdict", "orders" if len(clusters) == 1 else "All clusters")
+                assert browser.evaluate("document.querySelector('#verdict').className") == tone
+                assert "✓" not in browser.evaluate("document.title")
+
+
 def test_the_failover_time_is_shown_only_after_a_yes(chromium):
     with Pretender([recorded("healthy")]) as site, chromium.open(site.url) as browser:
         browser.await_text("#verdict", "About 33 s: fast failover is off.")
