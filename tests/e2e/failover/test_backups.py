@@ -55,7 +55,9 @@ def use_debian_13(s):
 
 def setup_book(s):
     """`pg1` is a prefix of pgBackRest's options here, and not the primary's name."""
-    return Runbook(s, PAGE, SETUP, words={"pg1": "pg1"})
+    book = Runbook(s, PAGE, SETUP, words={"pg1": "pg1"})
+    book.skip(through=1)
+    return book
 
 
 def set_up(s, release, layout="generated"):
@@ -187,6 +189,29 @@ def test_restore_to_a_time_after_a_failover(s, release, layout):
     run_schedule(s)
 
 
+@scenario(**LIGHT, formed=False, release=RELEASES, layout=["generated", "converted"])
+def test_dropped_table_returns_and_other_commits_stay(s, release, layout):
+    primary = set_up(s, release, layout)
+    # pgBackRest compares the times in whole seconds.
+    s.endure(1)
+    wanted = mark(s, "kept")
+    s.query(primary, "DROP TABLE marks")
+    too_late, postmasters = s.query(primary, "SELECT now()"), [it.postgres.postmaster() for it in s.nodes.values()]
+    s.application.await_writes(2)
+
+    def book(time):
+        words = {EXAMPLE_TIME: time, "pg1": "pg1", "invoices": "marks", "app": s.database}
+        return Runbook(s, PAGE, "Recovering a dropped table", words=words)
+
+    with pytest.raises(CommandFailed, match="no matching tables"):
+        (late := book(too_late)).run()
+    late.skip(through=5)
+    late.run()
+    (timely := book(wanted)).run()
+    assert timely.report()["writes_s"] == 0 and marks(s, primary) == ["kept"]
+    assert postmasters == [it.postgres.postmaster() for it in s.nodes.values()]
+
+
 @scenario(**LIGHT, formed=False, release=RELEASES, ends_degraded=True)
 def test_failover_with_unarchived_wal_needs_a_new_backup(s, release):
     old = set_up(s, release)
@@ -200,9 +225,7 @@ def test_failover_with_unarchived_wal_needs_a_new_backup(s, release):
     old.crash()
     new = s.await_failover(old)
     beyond_the_gap = mark(s, "gap")
-    book = setup_book(s)
-    book.skip(through=3)
-    book.run(through=4)
+    new.host.shell("runuser -u postgres -- /usr/local/bin/nightly-backup")
     # pgBackRest compares the times in whole seconds.
     s.endure(1)
     after_the_backup = mark(s, "backup")
