@@ -23,19 +23,19 @@ pub enum NotificationEvent {
     CertificateRenewed,
     /// An enabled protection has been unable to act for five minutes.
     ProtectionLapsed,
-    /// That protection can act again.
+    /// A lapsed protection can act again.
     ProtectionRestored,
     /// The audit has raised an alarm.
     AuditAlarm,
-    /// That alarm of the audit has ended.
+    /// An alarm of the audit has ended.
     AuditCleared,
     /// The cluster has an alarm that no other event reports.
     Alarm,
-    /// That alarm has ended.
+    /// An alarm that no other event reports has ended.
     AlarmCleared,
     /// A reload was refused, or a file of `conf.d` was skipped.
     ConfigurationRefused,
-    /// That error of the configuration has been corrected.
+    /// An error of the configuration has been corrected.
     ConfigurationAccepted,
     /// Another server has become the primary.
     Failover,

@@ -50,6 +50,8 @@ pub struct Protections {
     /// Whether every enabled protection is known to be able to act.
     pub are_able: bool,
     lapsed: Vec<(Protection, Diagnosis)>,
+    /// The protections that cannot act, for however long.
+    unable: Vec<(Protection, Diagnosis)>,
 }
 
 impl Protections {
@@ -73,7 +75,13 @@ impl Protections {
             let cause = why.cause();
             let text = format!("{} cannot act, because {cause}.", capital(&titles));
             let note = Note::new(Level::Alarm, text).about(Topic::ProtectionLapsed);
-            Some(note.concerning(&titles).with_remedy(why.remedy().cloned()))
+            // The alarm keeps its identity while the other effects of its fault reach their deadlines.
+            let mut effects = self.unable.iter();
+            let (last, _) = effects.rfind(|(_, it)| it.remedy() == why.remedy())?;
+            Some(
+                note.concerning(&last.title())
+                    .with_remedy(why.remedy().cloned()),
+            )
         })
     }
 }
@@ -105,7 +113,7 @@ impl LapseTimers {
     ) -> Protections {
         let mut found = Protections {
             are_able: true,
-            lapsed: Vec::new(),
+            ..Protections::default()
         };
         for (protection, ability) in ability::of_each(facts, assessed) {
             let timer = self
@@ -119,6 +127,7 @@ impl LapseTimers {
                 Ability::Unable(why) => {
                     timer.total +=
                         now.saturating_duration_since(timer.running.replace(now).unwrap_or(now));
+                    found.unable.push((protection, why.clone()));
                     found
                         .lapsed
                         .extend((timer.total >= LAPSE_TIME).then_some((protection, why)));

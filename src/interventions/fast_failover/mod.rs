@@ -44,7 +44,7 @@ const EVIDENCE_TIME_MAX: Duration = Duration::from_secs(3);
 pub struct PrimarySigns {
     /// The time since data last arrived on the Raft connection to the primary's host, if known.
     pub link: Option<Duration>,
-    /// Whether that connection carries heartbeats. It does while a server's member leads Raft.
+    /// Whether the Raft connection to the primary's host carries heartbeats, as it does while a server's member leads Raft.
     pub is_link_busy: bool,
     /// The time since the leader key was last renewed.
     pub renewal: Duration,

@@ -1,4 +1,4 @@
-"""Stages for `test_first_remedy.py` that damage a server's files."""
+"""Stages for `test_first_remedy.py` that keep a server from starting, or damage its files."""
 
 from framework.patroni.administration import await_redundancy, await_status, shell, sql
 from framework.patroni.cluster import await_that
@@ -48,6 +48,12 @@ def unreadable_file(prefix):
         )
 
     return stage
+
+
+def occupied_port(s, operator, primary, standby):
+    server = "setsid timeout 400 python3 -m http.server 5432 >/dev/null 2>&1 </dev/null & echo $! > /var/lib/pid"
+    restart_after(standby, f"{server}; timeout 30 sh -c 'until ss -ltn | grep -q :5432; do sleep 0.1; done'")
+    operator.by_hand["Address already in use"] = lambda _: shell(standby, "kill $(cat /var/lib/pid) || true")
 
 
 def missing_module(s, operator, primary, standby):

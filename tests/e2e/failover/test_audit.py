@@ -97,9 +97,9 @@ def test_findings_reach_every_host_and_disarm_nothing(s):
     standby.host.shell(f"umount --lazy {library} {extension}")
     await_topics(s, set(), CONFIRMED_S)
     await_nagios(s, 0, "PG-WITNESS OK", 30)
-    # Each notification adds an alarm. The first two alarms come from different servers, so they can arrive separately.
     notified = [it for it in s.addon(Syslog).notifications().splitlines() if "audit-alarm" in it]
-    assert [len(re.findall("has expired|cannot load|has stalled", it)) for it in notified] in ([2, 3], [1, 2, 3])
+    assert [len(re.findall("has expired|cannot load|has stalled", it)) for it in notified] == [1, 1, 1]
+    assert any(f"library-unloadable for {standby}" in it for it in notified)
     assert len(said(s.witness.log, "^the audit has found a problem: ")) == 3
 
 

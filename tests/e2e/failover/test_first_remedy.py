@@ -398,6 +398,7 @@ SITUATIONS = [
         Situation(f"an unreadable file, with the prefix of {name}", damage.unreadable_file(prefix), READ_STANDBY, "^$")
         for name, prefix in damage.LOG_LINE_PREFIXES.items()
     ),
+    Situation("another program has the port", damage.occupied_port, READ_STANDBY, wrong="Start Patroni"),
     Situation("Python lacks a module", damage.missing_module, "^Start Patroni on {standby}", wrong="reinit"),
     Situation("a tablespace is missing", damage.missing_tablespace, READ_STANDBY + ".*tablespace"),
     Situation("the standby has a damaged page", damage.damaged_page("standby"), "^Repair the st", "^$", copies=1),

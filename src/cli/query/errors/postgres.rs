@@ -155,7 +155,7 @@ pub(super) fn errors(lines: &[&str]) -> Vec<(usize, String)> {
                     found.push(report.quotation());
                 }
             }
-            "" => continue,
+            "" | "WARNING" => continue,
             _ => {}
         }
         previous = (!is_routine).then_some(report);

@@ -50,7 +50,7 @@ fn any_fatal_error_of_a_start_is_quoted_with_its_cause() {
                 "FATAL: something new",
             ),
             (
-                "@LOG:  could not bind IPv4 address \"a\": In use\n@HINT:  Wait.\n@FATAL:  no sockets",
+                "@LOG:  could not bind IPv4 address \"a\": In use\n@HINT:  Wait.\n@WARNING:  no socket\n@FATAL:  no sockets",
                 "LOG: could not bind IPv4 address \"a\": In use | FATAL: no sockets",
             ),
             ("@FATAL:  the database system is starting up", ""),
