@@ -4,7 +4,7 @@
 #
 # Releases use image/container instead, which is reproducible and links musl.
 
-FROM docker.io/library/rust:1.95-slim-bookworm AS build
+FROM docker.io/library/rust:1.100-slim-bookworm AS build
 WORKDIR /source
 COPY . .
 # With --target, the flag does not apply to procedural macros, which cannot be static.

@@ -9,7 +9,6 @@ import uuid
 from pathlib import Path
 
 from .common import IMAGE, ROOT, TARGETS, Fault, output, versions
-from .sysroot import installed
 
 LICENCE_FILE = re.compile(r"^(licen[cs]e|copying|copyright|notice|unlicense)", re.I)
 
@@ -38,21 +37,12 @@ def packages():
 
 def foreign():
     """What is linked besides crates: (name, version, licence, whose it is)."""
-    def upstream(package):
-        return versions()["deb"][package]["version"].rpartition(":")[2].partition("-")[0]
-
     rust = versions()["rust"]
-    is_official = all(installed(target.triple) for target in TARGETS.values())
-    parts = [
+    return [
         ("rust-std", rust["version"], "MIT OR Apache-2.0", "https://rust-lang.org"),
-        ("musl", rust["musl"] if is_official else upstream("musl-dev"), "MIT", "https://musl.libc.org"),
-        ("libunwind", rust["llvm"] if is_official else upstream("libunwind-19-dev"),
-         "Apache-2.0 WITH LLVM-exception", "https://llvm.org"),
+        ("musl", rust["musl"], "MIT", "https://musl.libc.org"),
+        ("libunwind", rust["llvm"], "Apache-2.0 WITH LLVM-exception", "https://llvm.org"),
     ]
-    if not is_official:
-        parts.append(("libgcc", upstream("libgcc-14-dev"), "GPL-3.0-or-later WITH GCC-exception-3.1",
-                      "https://gcc.gnu.org; in the place of libunwind on ARMv6"))
-    return parts
 
 
 def checksums():

@@ -9,7 +9,6 @@ from pathlib import Path
 
 from . import clang, elf, rust, symbols
 from .common import ROOT, Fault, Target, registry_remapped, run, target_dir
-from .sysroot import ensure
 
 #: The packages that make a program: the witness alone, and the one of cards, which is PID 1 too.
 WITNESS, BOARD = "pg-witness", "pg-witness-board"
@@ -154,10 +153,8 @@ def prepare(targets, more=(), pinned=False):
 
     `pinned`: with the clang of `versions.toml`, even if there is one on the PATH."""
     os.environ["PATH"] = rust.path()
-    is_official = rust.has_official_std(targets)
-    environment = clang.environment(dict(os.environ), targets, pinned or not is_official)
-    if not is_official:
-        environment["RUSTC"] = str(ensure(targets))
+    rust.add_targets(targets)
+    environment = clang.environment(dict(os.environ), targets, pinned)
     run("cargo", "fetch", "--locked", "--quiet", cwd=ROOT)
     flags = [f"--remap-path-prefix={ROOT}=/pg-witness", f"--remap-path-prefix={target_dir()}=/pg-witness/target",
              *registry_remapped("/crates"), *more]

@@ -50,7 +50,7 @@ def ensure() -> Path:
     except Fault as fault:
         raise Fault(
             f"TLS needs a C compiler, and the pinned clang cannot be fetched: {fault}. To build without "
-            "it, install clang and add the targets with rustup"
+            "it, install clang"
         ) from None
     ran = subprocess.run([script, "--version"], capture_output=True, text=True, check=False)
     if ran.returncode != 0:

@@ -3,10 +3,10 @@
 import json
 import shutil
 
-from . import bom, elf, rpm, rust, sign, symbols
+from . import bom, elf, rpm, sign, symbols
 from .artifacts import container, packages, rpms
 from .build import for_release
-from .common import IMAGE, ROOT, TARGETS, Fault, commit, epoch, output, say, sha256, target, version, versions
+from .common import IMAGE, ROOT, TARGETS, Fault, commit, epoch, output, sha256, target, version, versions
 
 
 #: The programs that a card's board installs by itself.
@@ -26,10 +26,6 @@ def release(to, key=None, expires=None):
     source = commit()
     targets = list(TARGETS.values())
     built = for_release(targets)
-    is_official = rust.has_official_std(targets)
-    if not is_official:
-        say("warning: the standard library was built from source. To use the official one, run: "
-            f"rustup target add {' '.join(it.triple for it in targets)}")
     programs = {}
     for name, program in built.items():
         programs[name] = to / f"pg-witness-{version()}-{name}"
@@ -62,7 +58,6 @@ def release(to, key=None, expires=None):
     manifest = {
         "name": "pg-witness", "version": version(), "commit": source, "epoch": epoch(),
         "rustc": versions()["rust"], "rustc_used": output("rustc", "--version").strip(),
-        "std": "official" if is_official else "built from source",
         "rpmbuild_used": output("rpmbuild", "--version").split()[-1],
         "files": sorted(files, key=lambda file: file["file"]),
     }

@@ -1,7 +1,7 @@
 """Finds a Rust that builds this project, or fetches the pinned release with rustup.
 
 What is fetched has a folder of its own, beside what else is kept (`common.cache`): no shell profile
-is changed, and nothing in ~/.cargo or ~/.rustup."""
+is changed, and nothing in ~/.cargo or ~/.rustup. A Rust that is already installed only gets missing targets."""
 
 import contextlib
 import fcntl
@@ -14,8 +14,7 @@ import tomllib
 import urllib.request
 from pathlib import Path
 
-from .common import ROOT, Fault, Target, cache, run, say, sha256, versions
-from .sysroot import installed
+from .common import ROOT, Fault, Target, cache, output, run, say, sha256, versions
 
 #: rustup's own variable for a mirror, with its default.
 SOURCE = ("RUSTUP_UPDATE_ROOT", "https://static.rust-lang.org/rustup")
@@ -42,20 +41,29 @@ def path() -> str:
     return fetched
 
 
-def has_official_std(targets: list[Target]) -> bool:
-    """Whether the `rustc` on the PATH has the Rust project's standard library for all these targets.
+def add_targets(targets: list[Target]) -> None:
+    """Lets rustup download the standard library for each target that the `rustc` on the PATH lacks."""
+    with open(cache() / "rust.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        missing = [target.triple for target in targets if not has_target(target.triple)]
+        if not missing:
+            return
+        ours, rustup, environment = cache() / "rust", "rustup", dict(os.environ)
+        if Path(shutil.which("rustc") or "").is_relative_to(ours):
+            rustup = ours / "rustup/bin/rustup"
+            environment |= {"RUSTUP_HOME": str(ours), "CARGO_HOME": str(ours / "rustup")}
+        say(f"adding the standard library with rustup for {', '.join(missing)}")
+        # If the download fails, rustup says why.
+        with contextlib.suppress(FileNotFoundError):
+            subprocess.run([rustup, "--quiet", "target", "add", *missing], check=False, stdout=subprocess.DEVNULL,
+                           cwd=ROOT, env=environment)
+        if not all(map(has_target, missing)):
+            raise Fault(f"this Rust has no standard library for {', '.join(missing)}: install Rust with rustup "
+                        f"(https://rustup.rs), and run `rustup target add {' '.join(missing)}`")
 
-    Missing ones are downloaded only for the Rust that `path` has fetched."""
-    missing = [target.triple for target in targets if not installed(target.triple)]
-    ours = cache() / "rust"
-    if missing and Path(shutil.which("rustc") or "").is_relative_to(ours):
-        with open(cache() / "rust.lock", "w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-            # If the download fails, rustup says why, and the caller builds the library from source.
-            subprocess.run([ours / "rustup/bin/rustup", "--quiet", "target", "add", *missing], check=False,
-                           stdout=subprocess.DEVNULL,
-                           env={**os.environ, "RUSTUP_HOME": str(ours), "CARGO_HOME": str(ours / "rustup")})
-    return all(map(installed, missing))
+
+def has_target(triple: str) -> bool:
+    return any(Path(output("rustc", "--print", "target-libdir", "--target", triple).strip()).glob("libstd-*.rlib"))
 
 
 def with_folder(folder: Path, path: str) -> str:
@@ -71,7 +79,7 @@ def builds(path: str) -> bool:
         with contextlib.suppress(OSError):
             found.append(subprocess.run([program, "--version"], env=environment, cwd=ROOT, text=True,
                                         stdout=subprocess.PIPE, stderr=subprocess.DEVNULL))
-    # `rustc 1.95.0 (59807616e 2026-04-14)`
+    # `rustc 1.100.1 (20ddd0171 2026-11-25)`
     return (len(found) == 2 and not any(done.returncode for done in found)
             and numbers(found[1].stdout.split()[1]) >= numbers(wanted))
 

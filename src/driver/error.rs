@@ -30,7 +30,7 @@ pub enum StartError {
         /// The address under which this state last participated in the cluster.
         latest: Address,
         /// The corrective action for the operator.
-        remedy: Remedy,
+        remedy: Box<Remedy>,
     },
 }
 

@@ -76,10 +76,10 @@ pub(super) async fn admit(
     let remembered = remembered.map_err(|latest| StartError::OtherMembersAddress {
         self_addr: me.clone(),
         latest,
-        remedy: Remedy::new(
+        remedy: Box::new(Remedy::new(
             "Correct self_addr; if it is right and the Raft group has a leader, ",
             Some(config.commands.reset()),
-        ),
+        )),
     })?;
     if remembered == known {
         return Ok(());

@@ -155,7 +155,7 @@ mod tests {
             }),
             ("", |c| c.writes = Writes::no(WritesReason::ReadOnly, "")),
             ("", |_| ()),
-            ("", |c| c.raft.members.truncate(0)),
+            ("", |c| c.raft.members.clear()),
             ("no vote", |c| c.raft.votes = false),
             ("b is not connected", |c| {
                 c.raft.members[1].connected = false

@@ -47,7 +47,7 @@ pub fn resolve_blocking(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 /// Returns the addresses that a hosts file lists for `name`.
 fn find(file: impl BufRead, name: &str) -> Vec<IpAddr> {
     let (mut found, mut line) = (Vec::new(), Vec::new());
-    for byte in utf8_bytes(file).chain([b'\n']) {
+    for byte in utf8_bytes(file).chain(*b"\n") {
         if matches!(byte, b'\n' | b'\r') {
             if line.len() <= HOSTS_LINE_BYTES_MAX && found.len() < HOST_ADDRESSES_MAX {
                 let address = address_in(&String::from_utf8_lossy(&line), name);

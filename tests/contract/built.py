@@ -11,7 +11,7 @@ import tomllib
 from collections.abc import Callable
 from pathlib import Path
 
-from kit import clang
+from kit import clang, rust
 from kit.common import ROOT, TARGETS, Fault, cache, output, run, target_dir
 from kit.debian import pinned
 
@@ -32,8 +32,9 @@ def card(commit: str) -> Path:
 
     def make(to: Path) -> None:
         _fetch_pins(commit)
+        rust.add_targets([TARGETS["aarch64"]])
         with tempfile.TemporaryDirectory(dir=to) as scratch:
-            # In the shared cache, older tools would replace the standard library that other tests link with.
+            # Older tools get a cache of their own, and share only the downloads.
             Path(scratch, "debs").symlink_to(cache() / "debs")
             variables = {"PYTHONPATH": "", "PG_WITNESS_CACHE": scratch, "CARGO_TARGET_DIR": f"{scratch}/target"}
             own = {"cwd": source(commit) / "image", "env": os.environ | variables}

@@ -7,7 +7,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use simple_dns::rdata::{A, NSEC, NsecTypeBitMap, RData};
-use simple_dns::{CLASS, Name, Packet, PacketFlag, QTYPE, ResourceRecord, TYPE};
+use simple_dns::{
+    CLASS, Name, Packet, PacketFlag, ParsingOptions, QTYPE, ResourceRecord, TYPE, WritingOptions,
+};
 use socket2::{InterfaceIndexOrAddress, SockRef};
 
 use super::ports::interfaces;
@@ -99,7 +101,7 @@ fn address_towards(other: SocketAddr) -> io::Result<Option<Ipv4Addr>> {
 /// Returns the response, if `question` is a query for `name`. `is_plain` is `true` if the sender is
 /// an ordinary resolver (section 6.7).
 fn answer(question: &[u8], name: &str, address: Ipv4Addr, is_plain: bool) -> Option<Vec<u8>> {
-    let asked = Packet::parse(question).ok()?;
+    let asked = Packet::parse_with(question, ParsingOptions::new().mdns(true)).ok()?;
     let name = Name::new(name).ok()?;
     let is_asked_for = asked.questions.iter().any(|question| {
         let of_address = matches!(
@@ -130,7 +132,9 @@ fn answer(question: &[u8], name: &str, address: Ipv4Addr, is_plain: bool) -> Opt
     if is_plain {
         reply.questions = asked.questions;
     }
-    reply.build_bytes_vec().ok()
+    reply
+        .build_bytes_vec_with(WritingOptions::new().mdns(true))
+        .ok()
 }
 
 #[cfg(test)]
@@ -147,12 +151,14 @@ mod tests {
         let name = Name::new(name).unwrap();
         let question = Question::new(name, kind.into(), CLASS::IN.into(), false);
         query.questions.push(question);
-        query.build_bytes_vec().unwrap()
+        query
+            .build_bytes_vec_with(WritingOptions::new().mdns(true))
+            .unwrap()
     }
 
     fn answered(question: &[u8], is_plain: bool) -> Option<(u16, u32, usize, Vec<RData<'static>>)> {
         let bytes = answer(question, "witness-c.local", ADDRESS, is_plain)?;
-        let reply = Packet::parse(&bytes).unwrap();
+        let reply = Packet::parse_with(&bytes, ParsingOptions::new().mdns(true)).unwrap();
         let data = reply
             .answers
             .iter()

@@ -10,7 +10,8 @@ use std::os::fd::{AsFd as _, BorrowedFd};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
+use libc::NETLINK_ROUTE;
+use netlink_sys::{Socket, SocketAddr};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
@@ -204,7 +205,7 @@ impl Netlink {
     /// # Errors
     /// The kernel provides no socket.
     pub fn open() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_ROUTE)?;
+        let socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind_auto()?;
         socket.connect(&SocketAddr::new(0, 0))?;
         Ok(Self(socket))
@@ -297,10 +298,10 @@ impl LinkEvents {
     /// # Errors
     /// The kernel provides no socket.
     pub fn listen() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_ROUTE)?;
+        let socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind_auto()?;
         socket.add_membership(LINKS)?;
-        socket.set_non_blocking(true)?;
+        socket.set_nonblocking(true)?;
         Ok(Self(socket))
     }
 
@@ -328,9 +329,8 @@ impl LinkEvents {
     /// Discards the pending events. Their content does not matter, and a queue overflow
     /// counts as an event too.
     fn drain(&self) {
-        let mut bytes: Vec<u8> = Vec::with_capacity(4096);
+        let mut bytes = [0; 4096];
         for _ in 0..64 {
-            bytes.clear();
             if self.0.recv(&mut bytes, 0).is_err() {
                 return;
             }

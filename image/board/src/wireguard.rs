@@ -18,7 +18,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use netlink_sys::{Socket, SocketAddr as KernelAddr, protocols::NETLINK_GENERIC};
+use libc::NETLINK_GENERIC;
+use netlink_sys::{Socket, SocketAddr as KernelAddr};
 use pg_witness::config::{WireguardConfig, WireguardPeer, wireguard_key};
 use pg_witness::reactor::resolve_blocking;
 use zeroize::Zeroizing;
@@ -243,7 +244,7 @@ struct WireguardFamily {
 
 impl WireguardFamily {
     fn open() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_GENERIC)?;
+        let socket = Socket::new(NETLINK_GENERIC)?;
         socket.bind_auto()?;
         socket.connect(&KernelAddr::new(0, 0))?;
         let mut family = Self {
@@ -273,8 +274,9 @@ impl WireguardFamily {
         loop {
             // Allocated at full size: a reallocation would leave copies of the key that are not
             // zeroized.
-            let mut answer = Zeroizing::new(Vec::<u8>::with_capacity(ANSWER_BYTES_MAX));
-            self.socket.recv(&mut *answer, 0)?;
+            let mut answer = Zeroizing::new(vec![0; ANSWER_BYTES_MAX]);
+            let length = self.socket.recv(&mut answer, 0)?;
+            answer.truncate(length);
             for message in messages(&answer) {
                 match error_of(message) {
                     Some(0) => return Ok(found),

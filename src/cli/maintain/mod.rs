@@ -137,7 +137,7 @@ pub(super) fn main(args: &MaintainArgs, env: &Env) -> Result<ExitCode, Failure> 
             let why = format!("nothing was changed. {obstacle}");
             // The operator who has stopped a run needs no alarm.
             let is_stopped = maintenance.interrupts.have_arrived();
-            maintenance.record_result(Some(&*why).filter(|_| !is_stopped));
+            maintenance.record_result((!is_stopped).then_some(&why));
             (why, EXIT_NO.into())
         }
         Err(why) => {

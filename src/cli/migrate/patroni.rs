@@ -68,7 +68,7 @@ fn plain_endpoint(address: &str) -> io::Result<Endpoint> {
 /// Returns the body of the REST API's response.
 async fn get(files: &Files, path: &str) -> Option<String> {
     let server = Endpoint {
-        tls: Some(files.rest_api_tls.clone()).filter(|_| files.patroni.rest_api_uses_tls()),
+        tls: (files.patroni.rest_api_uses_tls()).then(|| files.rest_api_tls.clone()),
         ..plain_endpoint(files.patroni.rest_api()?).ok()?
     };
     let request = ClientRequest::get(path.as_bytes());

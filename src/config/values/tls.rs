@@ -62,7 +62,7 @@ impl RestApiFiles {
         let text = |section: &str, key: &str| {
             let (_, node) = sections.iter().find(|(name, _)| *name == section)?;
             let value = (*node)?.get(key)?.as_str()?;
-            Some((place.key(section).key(key), value)).filter(|_| !value.is_empty())
+            (!value.is_empty()).then(|| (place.key(section).key(key), value))
         };
         let is_insecure = ctl.and_then(|it| it.get("insecure")) == Some(&YamlNode::Bool(true));
         let ca = text("ctl", "cacert").or_else(|| text("restapi", "cafile"));

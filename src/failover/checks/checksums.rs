@@ -18,7 +18,7 @@ pub fn remedy(scope: &Scope, damaged: &Name) -> Option<Remedy> {
     if primary != damaged {
         let standby = scope.replicas().find(|it| it.name == *damaged)?;
         let copy = rejoining::new_copy(scope, standby, "Then replace its data");
-        return Some(copy?.after(&repair)).filter(|_| !has_failures(scope, primary));
+        return (!has_failures(scope, primary)).then_some(copy?.after(&repair));
     }
     let is_eligible =
         |it: &Server| it.is_in_sync() || scope.config.synchronous_mode == SyncMode::Off;

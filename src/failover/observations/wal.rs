@@ -288,7 +288,7 @@ impl ServerHistory {
             && backlog <= TORN_RECORD_BYTES_MAX
             && !self.was_replay_stalled;
         let has_work = backlog > 0 && !is_torn;
-        self.replay_wait = Some(waiting.unwrap_or(replayed)).filter(|_| has_work && !is_paused);
+        self.replay_wait = (has_work && !is_paused).then_some(waiting.unwrap_or(replayed));
         let since = |wait: Sample| ms(replayed.at.saturating_duration_since(wait.at));
         let stalled_ms = self.replay_wait.map_or(0, since);
         let lag = has_work.then(|| source.written.lag(replayed.position, replayed.at));

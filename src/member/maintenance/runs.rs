@@ -64,7 +64,7 @@ impl RunResult {
         let (command, failure) = text.strip_suffix('\n')?.split_once(' ')?;
         Some(Self {
             command: CommandState::named(command)?,
-            failure: Some(failure.into()).filter(|_| !failure.is_empty()),
+            failure: (!failure.is_empty()).then(|| failure.into()),
         })
     }
 }

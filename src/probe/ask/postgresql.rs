@@ -212,7 +212,7 @@ pub(super) async fn negotiate(
     };
     let failed = |why: Rc<str>| Err(ProbeAnswer::TlsFailed(why));
     let received = before(deadline, exchange).await;
-    if reply == [b'N'] {
+    if reply == *b"N" {
         forget_certificate();
     }
     match (received, reply) {

@@ -48,12 +48,12 @@ pub(super) const SCOPE: &[(&str, &str, OfScope)] = &[
     (
         "pg_witness_patroni_fast_failover_armed",
         "Whether fast failover is armed; no sample unless it is enabled.",
-        |s| Some(u8::from(s.fast_failover.armed).to_string()).filter(|_| s.fast_failover.enabled),
+        |s| (s.fast_failover.enabled).then(|| u8::from(s.fast_failover.armed).to_string()),
     ),
     (
         "pg_witness_patroni_stall_failover_armed",
         "Whether stall failover is armed; no sample unless it is enabled.",
-        |s| Some(u8::from(s.stall_failover.armed).to_string()).filter(|_| s.stall_failover.enabled),
+        |s| (s.stall_failover.enabled).then(|| u8::from(s.stall_failover.armed).to_string()),
     ),
     (
         "pg_witness_patroni_protections_lapsed",

@@ -148,7 +148,9 @@ def test_refused_reload_is_notified_once_and_resolved_after_a_restart(tmp_path):
             sites.await_log("configuration not reloaded: ")
             assert sites.noted("reload-refused") == {"north", "south"}
             saved = tmp_path / "data/north/notifications"
-            await_that(lambda: events and saved.exists() and '"alarms":[{' in saved.read_text(), 30, sites.log.read_text)
+            await_that(
+                lambda: events and saved.exists() and '"alarms":[{' in saved.read_text(), 30, sites.log.read_text
+            )
             sites.stop()
             sites.file.write_text(valid)
             sites.start()

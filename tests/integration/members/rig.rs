@@ -107,7 +107,7 @@ pub fn addresses<const N: usize>() -> [Address; N] {
         }
     };
     let update = |first: u32| Some(next(first) + taken);
-    let first = NEXT.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update);
+    let first = NEXT.try_update(Ordering::Relaxed, Ordering::Relaxed, update);
     let first = next(first.unwrap());
     let port = 5010 + first / HOSTS;
     let net = (1 + (pid >> 8) % 254, pid & 0xff);

@@ -28,6 +28,9 @@ PAGE = 8272
 #: Emulated, on a machine that may have other work: a Pi has been seen to need four minutes.
 BOOT_LIMIT_S = 600
 
+#: QEMU 7.2 computes the instruction VAESDEC wrongly.
+X86_CPU = "max,-vaes"
+
 
 def extract(image, name, at="1M"):
     """One file of the boot partition, or of the one that begins `at` another place."""
@@ -117,7 +120,7 @@ def smbios(words):
 
 def x86(_image, drive, _folder, words, watchdog=("-device", "i6300esb")):
     """UEFI, as much memory as the OVA asks for, and the image as its disk."""
-    return ["qemu-system-x86_64", "-M", "q35", "-cpu", "max", "-m", str(ova.MEMORY),
+    return ["qemu-system-x86_64", "-M", "q35", "-cpu", X86_CPU, "-m", str(ova.MEMORY),
             "-bios", "/usr/share/ovmf/OVMF.fd",
             "-drive", f"file={drive},format=raw,if=virtio",
             "-device", "virtio-net-pci,netdev=net", *smbios(words), *watchdog, "-serial", "stdio"]
@@ -147,7 +150,7 @@ def pc(disk, network):
             # QEMU requires a power of two.
             os.truncate(image, 256 << 20)
         uefi = [] if disk in ("ide", "sd") else ["-bios", "/usr/share/ovmf/OVMF.fd"]
-        return ["qemu-system-x86_64", *DISKS[disk], *uefi, "-cpu", "max", "-m", "256",
+        return ["qemu-system-x86_64", *DISKS[disk], *uefi, "-cpu", X86_CPU, "-m", "256",
                 "-drive", f"file={drive},format=raw,if=none,id=card",
                 "-device", f"{network},netdev=net", *smbios(words), "-device", "i6300esb", "-serial", "stdio"]
     return board
@@ -157,7 +160,7 @@ def secure(_image, drive, folder, words):
     """A PC whose firmware knows Microsoft's keys alone and starts nothing else."""
     keys = folder / "keys.fd"
     shutil.copyfile("/usr/share/OVMF/OVMF_VARS_4M.ms.fd", keys)
-    return ["qemu-system-x86_64", "-M", "q35,smm=on", "-cpu", "max", "-m", "256",
+    return ["qemu-system-x86_64", "-M", "q35,smm=on", "-cpu", X86_CPU, "-m", "256",
             "-global", "driver=cfi.pflash01,property=secure,value=on",
             "-drive", "if=pflash,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE_4M.ms.fd",
             "-drive", f"if=pflash,format=raw,file={keys}",
@@ -170,7 +173,7 @@ def vmware(image, drive, folder, words):
     system is started without it."""
     for name in ("vmlinuz", "initramfs"):
         (folder / name).write_bytes(extract(image, f"a/{name}"))
-    return ["qemu-system-x86_64", "-M", "q35", "-cpu", "max", "-m", "128",
+    return ["qemu-system-x86_64", "-M", "q35", "-cpu", X86_CPU, "-m", "128",
             "-kernel", folder / "vmlinuz", "-initrd", folder / "initramfs",
             "-append", f"console=ttyS0 {COMMAND_LINE} {words}",
             "-drive", f"file={drive},format=raw,if=none,id=card", "-device", "pvscsi", "-device", "scsi-hd,drive=card",

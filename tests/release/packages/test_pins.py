@@ -45,7 +45,7 @@ def test_a_kernel_is_renewed_with_its_packages_and_the_comments_stay():
         "suite": "trixie-backports", "version": "99-1", "sha256": {"arm64": "of-arm64"}}
     assert new["deb"]["shim-signed"]["sha256"] == {"amd64": "of-amd64", "arm64": "of-arm64"}
     assert len(changes) == 4 and f"shim-signed: 9, was {PINNED['deb']['shim-signed']['version']}" in changes
-    assert text.count("#") == TEXT.count("#") and new["deb"]["rust-src"] == PINNED["deb"]["rust-src"]
+    assert text.count("#") == TEXT.count("#") and new["deb"]["clang-19"] == PINNED["deb"]["clang-19"]
 
 
 def test_the_ca_bundle_is_renewed():

@@ -115,7 +115,6 @@ def test_materials_and_licences(released):
     assert (told["bomFormat"], told["specVersion"]) == ("CycloneDX", "1.5")
     parts = {part["name"] for part in told["components"]}
     assert {"openraft", "rustls", "ring", "smol", "rustix", "musl", "rust-std", "libunwind"} <= parts
-    assert ("libgcc" in parts) == (json.loads((released / "manifest.json").read_text())["std"] != "official")
     # What only compiles or tests is no part of the program.
     assert not parts & {"tokio", "proptest", "tempfile", "serde_derive", "syn", "cc"}
     assert all(part["licenses"] for part in told["components"])

@@ -1,5 +1,6 @@
 """`image/rust` on a machine without Rust, with a stand-in for rustup's server."""
 
+import contextlib
 import hashlib
 import os
 import platform
@@ -15,11 +16,11 @@ from kit import common, rust
 HOST = f"{platform.machine()}-unknown-linux-gnu"
 #: What the pinned rustup-init does, as far as it matters here.
 INSTALLER = """#!/bin/sh
-bin=$RUSTUP_HOME/toolchains/1.95.0-%s/bin
+bin=$RUSTUP_HOME/toolchains/1.100.1-%s/bin
 mkdir -p "$bin" "$CARGO_HOME"
 echo "$@" >"$CARGO_HOME/arguments"
 for program in cargo rustc; do
-    printf '#!/bin/sh\\necho %%s 1.95.0\\n' $program >"$bin/$program"
+    printf '#!/bin/sh\\necho %%s 1.100.1\\n' $program >"$bin/$program"
     chmod +x "$bin/$program"
 done
 """ % HOST
@@ -31,7 +32,7 @@ def bare(tmp_path, monkeypatch):
     installer = tmp_path / f"server/archive/1.0/{HOST}/rustup-init"
     installer.parent.mkdir(parents=True)
     installer.write_text(INSTALLER)
-    pinned = {"rust": {"version": "1.95.0"},
+    pinned = {"rust": {"version": "1.100.1"},
               "rustup": {"version": "1.0", "sha256": {HOST: hashlib.sha256(INSTALLER.encode()).hexdigest()}}}
     home = tmp_path / "home"
     home.mkdir()
@@ -47,13 +48,13 @@ def bare(tmp_path, monkeypatch):
 def test_it_is_fetched_once_into_a_folder_of_its_own(bare, capfd):
     path = rust.path()
     assert "no shell profile is changed" in capfd.readouterr().err
-    assert path == f"{bare}/cache/rust/toolchains/1.95.0-{HOST}/bin:/usr/bin:/bin"
+    assert path == f"{bare}/cache/rust/toolchains/1.100.1-{HOST}/bin:/usr/bin:/bin"
     assert "--no-modify-path" in (bare / "cache/rust/rustup/arguments").read_text()
     assert sorted(file.name for file in bare.iterdir()) == [".profile", "cache"]
     assert rust.path() == path and capfd.readouterr().err == ""
 
 
-@pytest.mark.parametrize("version, used", [("1.95.0", True), ("1.100.1-nightly", True), ("1.63.0", False)])
+@pytest.mark.parametrize("version, used", [("1.100.0", True), ("1.101.0-nightly", True), ("1.99.1", False)])
 def test_one_that_is_there_and_new_enough_is_used(bare, version, used):
     folder = bare / ".cargo/bin"
     folder.mkdir(parents=True)
@@ -64,17 +65,18 @@ def test_one_that_is_there_and_new_enough_is_used(bare, version, used):
     assert (bare / "cache/rust").exists() is not used
 
 
-@pytest.mark.parametrize("download, official", [("touch $RUSTUP_HOME/std/libstd-0.rlib", True), ("exit 1", False)])
-def test_the_fetched_rust_gets_the_official_std_if_it_can_be_downloaded(bare, monkeypatch, download, official):
+@pytest.mark.parametrize("download", ["touch $RUSTUP_HOME/std/libstd-0.rlib", "exit 1"])
+def test_a_missing_target_is_added_or_named(bare, monkeypatch, download):
     monkeypatch.setenv("PATH", rust.path())
     ours = bare / "cache/rust"
     (ours / "std").mkdir()
-    (ours / f"toolchains/1.95.0-{HOST}/bin/rustc").write_text(f"#!/bin/sh\necho {ours}/std\n")
+    (ours / f"toolchains/1.100.1-{HOST}/bin/rustc").write_text(f"#!/bin/sh\necho {ours}/std\n")
     rustup = ours / "rustup/bin/rustup"
     rustup.parent.mkdir()
     rustup.write_text(f'#!/bin/sh\necho "$@" >$RUSTUP_HOME/asked\n{download}\n')
     rustup.chmod(0o755)
-    assert rust.has_official_std([common.target("aarch64")]) is official
+    with pytest.raises(common.Fault, match="rustup target add") if download == "exit 1" else contextlib.nullcontext():
+        rust.add_targets([common.target("aarch64")])
     assert (ours / "asked").read_text() == "--quiet target add aarch64-unknown-linux-musl\n"
 
 
@@ -88,7 +90,7 @@ def test_another_program_than_the_pinned_one_is_not_run(bare):
 
 def test_without_a_server_it_says_what_to_do(bare, monkeypatch):
     monkeypatch.setenv("RUSTUP_UPDATE_ROOT", f"file://{bare}/none")
-    with pytest.raises(common.Fault, match="install Rust 1.95.0 or newer yourself"):
+    with pytest.raises(common.Fault, match="install Rust 1.100.1 or newer yourself"):
         rust.path()
 
 

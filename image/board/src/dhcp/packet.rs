@@ -238,7 +238,12 @@ fn four(bytes: &[u8]) -> Option<Ipv4Addr> {
 
 /// A list of addresses without invalid ones.
 fn hosts(bytes: &[u8]) -> Hosts {
-    let all = bytes.chunks_exact(4).filter_map(four);
+    let all = bytes
+        .as_chunks()
+        .0
+        .iter()
+        .copied()
+        .map(Ipv4Addr::from_octets);
     all.filter(|address| is_host(*address))
         .take(SERVERS_MAX)
         .collect()

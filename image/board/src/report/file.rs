@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn only_sectors_with_the_whole_file_are_overwritten() {
-        let [a, b, other, new] = [b'a', b'b', b'x', b'n'].map(|it| vec![it; SECTOR_BYTES]);
+        let [a, b, other, new] = b"abxn".map(|it| vec![it; SECTOR_BYTES]);
         let sectors = |list: &[&Vec<u8>]| Vec::from_iter(list.iter().copied().flatten().copied());
         let device = tempfile::NamedTempFile::new().unwrap();
         let (current, replacement) = (sectors(&[&a, &b]), sectors(&[&new, &new]));

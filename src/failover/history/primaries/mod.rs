@@ -337,7 +337,7 @@ impl Primaries {
         let is_known = |gone: Instant| now.saturating_duration_since(gone) < GONE_SERVER_TIME;
         self.servers
             .retain(|_, server| server.gone.is_none_or(is_known));
-        for (_, server) in self.servers.iter_mut() {
+        for server in self.servers.values_mut() {
             server.gone.get_or_insert(now);
         }
         for server in servers {

@@ -193,7 +193,7 @@ fn numbers_keep_type_and_bits() {
     assert!(items[3].py_eq(&Value::int_from_le(&expected)));
     assert_eq!(decode(b"I1_0\n.").unwrap_err(), PickleError::Number);
     for digits in [40, 500] {
-        let wide = [&[b'L'][..], &vec![b'9'; digits], b"\n."].concat();
+        let wide = [b"L".as_slice(), &vec![b'9'; digits], b"\n."].concat();
         assert_eq!(
             decode(&wide).unwrap_err(),
             PickleError::Limit("integer width")
