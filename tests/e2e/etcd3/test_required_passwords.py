@@ -132,7 +132,8 @@ def test_existing_group_keeps_its_votes_and_raises_the_alarms(hosts):
     await_group(hosts, ALARMS)
     for host in hosts:
         assert set(re.findall(r'(?m)^pg_witness_alarm\{.*reason="([\w-]+)"', host.get("/metrics"))) == ALARMS
-        assert command("check-config", "--online", host.file)[0] == 0
+    # Two members elect a leader before the third connection exists, and the check reports that connection.
+    await_all(hosts, lambda it: command("check-config", "--online", it.file)[0] == 0)
 
 
 @pytest.mark.long
