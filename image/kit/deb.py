@@ -29,7 +29,7 @@ COMPLETIONS = {
     "bash-completion/completions/pg-witness": "source <(pg-witness completions bash)\n",
     "fish/vendor_completions.d/pg-witness.fish": "pg-witness completions fish | source\n",
     "zsh/vendor-completions/_pg-witness":
-        "#compdef pg-witness\nsource <(pg-witness completions zsh)\n_pg_witness \"$@\"\n",
+        "#compdef pg-witness\nsource <(pg-witness completions zsh)\n_pg-witness \"$@\"\n",
 }
 
 #: The sources of the catch-up script and of the files that it or the manual's steps read, which are in /usr/share/pg-witness.

@@ -1,54 +1,48 @@
-//! Why a command line is refused, or a command has not succeeded.
+//! The reasons why a command does not succeed, and the exit statuses.
 
 use std::fmt;
 
-use super::commands::{self, CliCommand};
-use crate::config::{ConfigError, shown};
+use crate::config::ConfigError;
 
-/// A command line that is refused.
+/// The command was tried and failed.
+pub const EXIT_FAILED: u8 = 1;
+
+/// The command line is wrong. Python's argparse has the same status.
+pub const EXIT_USAGE: u8 = 2;
+
+/// The answer is no: for example, no failover would work now.
+pub const EXIT_NO: u8 = 3;
+
+/// The verdict on a failover is unknown.
+pub const EXIT_UNKNOWN: u8 = 4;
+
+/// The configuration is refused (`EX_CONFIG`). Another start would fail too, which a service manager can be
+/// told with `RestartPreventExitStatus=78`.
+pub const EXIT_CONFIG: u8 = 78;
+
+/// The reason why a command line is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UsageError {
-    why: String,
-    /// Whose help explains it, if it is known.
-    command: Option<&'static str>,
-}
+pub struct UsageError(String);
 
 impl UsageError {
-    /// One that is refused for this reason.
     pub(super) fn new(why: impl Into<String>) -> Self {
-        Self {
-            why: why.into(),
-            command: None,
-        }
-    }
-
-    /// The same of a command, whose help explains it.
-    pub(super) fn of(mut self, command: &CliCommand) -> Self {
-        self.command = Some(command.name);
-        self
+        Self(why.into())
     }
 }
 
 impl fmt::Display for UsageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.command {
-            Some(command) => write!(f, "{} (see pg-witness {command} --help)", self.why),
-            None => write!(f, "{} (see --help)", self.why),
-        }
+        f.write_str(&self.0)
     }
 }
 
 impl std::error::Error for UsageError {}
 
-impl From<lexopt::Error> for UsageError {
-    fn from(error: lexopt::Error) -> Self {
-        Self::new(shown(&error.to_string()))
-    }
-}
-
 /// Why a command did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
+    /// The command line is refused.
+    Usage(UsageError),
     /// The configuration is refused.
     Config(ConfigError),
     /// It was tried and did not work; said with its remedy.
@@ -56,11 +50,12 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// The exit code, as [`help`](super::help) lists it.
+    /// Returns the exit status.
     pub fn exit_code(&self) -> u8 {
         match self {
-            Self::Config(_) => commands::EXIT_CONFIG,
-            Self::Failed(_) => commands::EXIT_FAILED,
+            Self::Usage(_) => EXIT_USAGE,
+            Self::Config(_) => EXIT_CONFIG,
+            Self::Failed(_) => EXIT_FAILED,
         }
     }
 }
@@ -68,6 +63,7 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Usage(error) => error.fmt(f),
             Self::Config(error) => error.fmt(f),
             Self::Failed(why) => f.write_str(why),
         }
@@ -75,6 +71,12 @@ impl fmt::Display for Failure {
 }
 
 impl std::error::Error for Failure {}
+
+impl From<UsageError> for Failure {
+    fn from(error: UsageError) -> Self {
+        Self::Usage(error)
+    }
+}
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {

@@ -3,7 +3,7 @@
 
 use std::process::ExitCode;
 
-use super::commands;
+use super::failure;
 use super::failure::Failure;
 use super::output::{complain, print};
 use crate::api::notify::deliver::{deliver, host_name, request_alive_url};
@@ -41,7 +41,7 @@ pub fn main(config: Config, only: Option<&str>) -> Result<ExitCode, Failure> {
     }
     Ok(match reactor::block_on(reactor::spawn(test(notify))) {
         true => ExitCode::SUCCESS,
-        false => commands::EXIT_FAILED.into(),
+        false => failure::EXIT_FAILED.into(),
     })
 }
 

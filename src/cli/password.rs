@@ -8,10 +8,8 @@ use pysyncobj::Key;
 use pysyncobj::address::Address;
 use zeroize::Zeroizing;
 
-use super::arguments::Arguments;
 use super::configured::{configured_if_possible, usable};
-use super::failure::{Failure, UsageError};
-use super::options;
+use super::failure::Failure;
 use crate::config::{self, ConfigSource, Env, Source};
 use crate::reactor;
 use crate::util::secret::Secret;
@@ -24,31 +22,19 @@ pub(super) fn generate() -> Zeroizing<String> {
     Zeroizing::new(format!("{:032x}", reactor::draw::<u128>()))
 }
 
-/// A file with the password, or a configuration that has it; none: the environment, or the
-/// configuration of this machine.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+/// A file with the password, or a configuration that has it. Without both, the password is in the environment, or
+/// in the configuration of this host.
+#[derive(Debug, clap::Args)]
 pub struct PasswordSource {
+    /// Read the Raft password from FILE.
+    #[arg(long, global = true, value_name = "FILE", conflicts_with = "config")]
     password_file: Option<PathBuf>,
+    /// Read the Raft password from this configuration.
+    #[arg(short, long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
 }
 
 impl PasswordSource {
-    /// What `--password-file` and `--config` name.
-    ///
-    /// # Errors
-    /// Both are given.
-    pub fn of(arguments: &Arguments) -> Result<Self, UsageError> {
-        if arguments.has(options::PASSWORD_FILE) && arguments.has(options::CONFIG) {
-            return Err(UsageError::new(
-                "both --password-file and --config name a password; remove one of them",
-            ));
-        }
-        Ok(Self {
-            password_file: arguments.value(options::PASSWORD_FILE).map(Into::into),
-            config: arguments.value(options::CONFIG).map(Into::into),
-        })
-    }
-
     /// Returns the configuration that is named, or else this host's. A data node with `raft:` has only
     /// Patroni's file.
     pub fn config(&self, env: &Env) -> ConfigSource {
@@ -79,8 +65,7 @@ impl PasswordSource {
     /// Never from the command line, which others can read (S11).
     fn password(&self, node: &Address, env: &Env) -> Result<Option<Secret>, Failure> {
         if let Some(file) = &self.password_file {
-            let option = options::PASSWORD_FILE.name;
-            return Ok(Some(config::read_password(file, option, env)?));
+            return Ok(Some(config::read_password(file, "--password-file", env)?));
         }
         if self.config.is_none()
             && let Some(password) = env.text(PASSWORD_VARIABLE)?

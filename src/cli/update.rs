@@ -10,8 +10,7 @@ use pysyncobj::Value;
 use pysyncobj::address::Address;
 use pysyncobj::utility::UtilityRequest;
 
-use super::arguments::Arguments;
-use super::failure::{Failure, UsageError};
+use super::failure::Failure;
 use super::output::{complain, print};
 use super::password::PasswordSource;
 use super::raft;
@@ -20,9 +19,9 @@ use crate::appliance::update::build::Fingerprint;
 use crate::appliance::update::events::UpdateStep;
 use crate::appliance::update::receipt::UpdateReceipt;
 use crate::appliance::update::{SignedBinary, patience};
-use crate::config::{Env, shown};
+use crate::config::Env;
 use crate::reactor::{self, Instant, Timer, within};
-use crate::util::limits::PROGRAM_BYTES_MAX;
+use crate::util::limits::{OLDEST_VERSION, PROGRAM_BYTES_MAX};
 use crate::util::text::escaped;
 
 /// The shortest interval between two reports of progress.
@@ -34,36 +33,32 @@ const RECEIPT_TIME_MAX: Duration = Duration::from_secs(240);
 /// How often it is asked.
 const RECEIPT_PAUSE: Duration = Duration::from_millis(500);
 
-/// Which program goes to which board.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PushArgs {
-    board: Address,
-    program: PathBuf,
+#[derive(Debug, clap::Args)]
+pub(super) struct UpdateArgs {
+    #[command(subcommand)]
+    action: Action,
+    #[command(flatten)]
     password: PasswordSource,
 }
 
-/// The order of `update push HOST:PORT FILE`.
-pub(super) fn order(arguments: &mut Arguments) -> Result<PushArgs, UsageError> {
-    const USAGE: &str = "usage: pg-witness update push HOST:PORT FILE";
-    if arguments.word().is_none_or(|word| word != "push") {
-        return Err(UsageError::new(USAGE));
-    }
-    let (Some(board), Some(program)) = (arguments.word(), arguments.word()) else {
-        return Err(UsageError::new(USAGE));
-    };
-    Ok(PushArgs {
-        board: raft::address(&board)?,
-        program: program.into(),
-        password: PasswordSource::of(arguments)?,
-    })
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Send FILE to the appliance with that Raft address. FILE is a binary or OS image for its architecture, with
+    /// the signature FILE.minisig in the same directory.
+    Push {
+        #[arg(value_name = "HOST:PORT", value_parser = raft::address)]
+        board: Address,
+        file: PathBuf,
+    },
 }
 
 /// Sends the program with its signature, and says what has become of it.
-pub(super) fn main(order: &PushArgs, env: &Env) -> Result<(), Failure> {
-    let (bytes, signature) = read(&order.program).map_err(Failure::Failed)?;
+pub(super) fn main(args: &UpdateArgs, env: &Env) -> Result<(), Failure> {
+    let Action::Push { board, file } = &args.action;
+    let (bytes, signature) = read(file).map_err(Failure::Failed)?;
     let port = Port {
-        address: order.board.clone(),
-        keys: order.password.keys(&order.board, env)?,
+        address: board.clone(),
+        keys: args.password.keys(board, env)?,
     };
     let told = reactor::block_on(push(&port, &bytes, signature));
     print(&(told.map_err(Failure::Failed)? + "\n"));
@@ -75,12 +70,12 @@ fn read(program: &Path) -> Result<(Vec<u8>, Fingerprint), String> {
     let signature = program.with_added_extension("minisig");
     let text = |file: &Path, error| format!("{}: {error}", file.display());
     let bytes = fs::read(program).map_err(|error| text(program, error))?;
-    let signed = fs::read_to_string(&signature).map_err(|error| {
+    let signed = fs::read(&signature).map_err(|error| {
         text(&signature, error)
             + "; an update needs this signature file, which image/release --sign creates"
     })?;
     let signed = SignedBinary {
-        signature: &signed,
+        signature: &crate::util::text::decode_lossy(&signed),
         program: &bytes,
     };
     if signed.release().is_none() {
@@ -105,6 +100,9 @@ async fn push(port: &Port, bytes: &[u8], signature: Fingerprint) -> Result<Strin
     let board = &port.address;
     port.status().await?;
     let before = port.ask(UtilityRequest::UpdateReceipt).await?;
+    let before = receipt(&before).ok_or_else(|| {
+        format!("{board} is not an appliance, or its OS image is older than {OLDEST_VERSION}; write a new card")
+    })?;
     let reported = Cell::new(Instant::now());
     let progress = |sent: usize| {
         if sent == bytes.len() || Instant::now() - reported.get() >= PROGRESS_INTERVAL {
@@ -119,12 +117,6 @@ async fn push(port: &Port, bytes: &[u8], signature: Fingerprint) -> Result<Strin
     if let Some(reply) = port.upload(UtilityRequest::Update, bytes, progress).await? {
         return Err(format!("{board}: {}", why(&reply)));
     }
-    let Some(before) = receipt(&before) else {
-        return Ok(format!(
-            "{board} has received the update, but is too old and cannot say here whether it \
-             accepts it. Its page shows the result."
-        ));
-    };
     let answer = async {
         loop {
             // The witness or the whole board may be restarting.
@@ -169,11 +161,7 @@ fn told(before: &str, now: &str, signature: Fingerprint) -> Option<Result<String
 
 fn why(reply: &Value) -> String {
     let text = reply.as_str().unwrap_or("unrecognized reply");
-    match text.strip_prefix("FAIL UPDATE ") {
-        // Before version 0.3.
-        None | Some("") => format!("it does not accept updates ({})", shown(text)),
-        Some(why) => escaped(why),
-    }
+    escaped(text.strip_prefix("FAIL UPDATE ").unwrap_or(text))
 }
 
 #[cfg(test)]
@@ -198,17 +186,6 @@ mod tests {
         ] {
             let expected = expected.map(|it| it.map(String::from).map_err(String::from));
             assert_eq!(told(&before, &now, own), expected, "{now}");
-        }
-    }
-
-    #[test]
-    fn a_released_board_gives_no_receipt() {
-        for (reply, expected) in [
-            ("FAIL UNKNOWN", None),
-            ("FAIL UPDATE_RECEIPT ", None),
-            ("SUCCESS UPDATE_RECEIPT ", Some("")),
-        ] {
-            assert_eq!(receipt(&Value::str(reply)), expected);
         }
     }
 }

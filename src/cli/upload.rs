@@ -57,7 +57,9 @@ impl Port {
         bytes: &[u8],
         progress: impl Fn(usize),
     ) -> Result<Option<Value>, String> {
-        let (sent, connection_time) = (Cell::new(0), self.connection_time().await?);
+        // Without a password, each connection gets so little CPU time that one for each part is faster.
+        let connection_time = CONNECTION_TIME * u32::from(!self.keys.is_empty());
+        let sent = Cell::new(0);
         let next = || {
             let part = bytes.get(sent.get()..)?.chunks(PROGRAM_PART_BYTES).next()?;
             Some(kind(ProgramPart {
@@ -94,14 +96,6 @@ impl Port {
             }
         }
         Ok(None)
-    }
-
-    /// Returns how long one connection is used for an upload. Without a password, or with version
-    /// 0.3.0 or earlier, each connection gets so little CPU time that one for each part is faster.
-    async fn connection_time(&self) -> Result<Duration, String> {
-        let reply = self.ask(UtilityRequest::RemoteState).await?;
-        let is_old = reply.as_str() == Some(&UtilityRequest::Unknown.outcome(false));
-        Ok(CONNECTION_TIME * u32::from(!is_old && !self.keys.is_empty()))
     }
 
     async fn retrying<T>(

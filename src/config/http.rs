@@ -12,7 +12,6 @@ use super::values::list::each;
 use super::values::{address, tls};
 use super::{Bind, ClusterConfig};
 use crate::net::tls::TlsServerFiles;
-use crate::reactor;
 use crate::util::limits::SERVERS_MAX;
 use crate::util::secret::Secret;
 
@@ -20,9 +19,6 @@ use crate::util::secret::Secret;
 /// the same host: REST APIs are numbered upward from 8008, and Patroni's own
 /// acceptance suite uses 8008 to 8010.
 pub const PORT: u16 = 8272;
-
-/// The default port of version 0.1. It is also served on a host without Patroni, if it is free.
-const FORMER_PORT: u16 = 8010;
 
 /// The default address: this host only.
 const HOST: &str = "127.0.0.1";
@@ -32,8 +28,6 @@ const HOST: &str = "127.0.0.1";
 pub struct HttpConfig {
     /// The address to listen on.
     pub listen: Bind,
-    /// Whether the default port of version 0.1 is also served.
-    pub former_port: FormerPort,
     /// The token that clients must present.
     pub token: Option<Secret>,
     /// The file that contains the token.
@@ -48,17 +42,6 @@ pub struct HttpConfig {
     pub tls: Option<TlsServerFiles>,
 }
 
-/// The use of the default port of version 0.1.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FormerPort {
-    /// The status is also served there, if the port is free.
-    Served,
-    /// The port is left to another listener, for this reason.
-    Reserved(&'static str),
-    /// `listen` is set, and is the only address.
-    Replaced,
-}
-
 impl Default for HttpConfig {
     fn default() -> Self {
         Self {
@@ -66,7 +49,6 @@ impl Default for HttpConfig {
                 host: HOST.into(),
                 port: PORT,
             },
-            former_port: FormerPort::Served,
             token: None,
             token_file: None,
             read_only: false,
@@ -88,32 +70,6 @@ impl HttpConfig {
             .as_ref()
             .is_some_and(|it| it.client_ca_file.is_some())
     }
-
-    /// Returns the address that is served in addition to `listen`, if its port is free.
-    pub fn former(&self) -> Option<Bind> {
-        (self.former_port == FormerPort::Served).then(|| self.former_address())
-    }
-
-    /// Returns why the default port of version 0.1 is closed although `listen` is not set, and how
-    /// to open it.
-    pub fn former_port_notice(&self) -> Option<String> {
-        let FormerPort::Reserved(reason) = self.former_port else {
-            return None;
-        };
-        Some(format!(
-            "the alternative port {FORMER_PORT} stays closed because {reason}; to serve \
-             the status there instead of on port {PORT}, set http.listen or PG_WITNESS_HTTP_LISTEN \
-             to {}",
-            self.former_address()
-        ))
-    }
-
-    fn former_address(&self) -> Bind {
-        Bind {
-            port: FORMER_PORT,
-            ..self.listen.clone()
-        }
-    }
 }
 
 /// Validates the section `http`, which environment variables override. Returns `None` if the server
@@ -134,7 +90,6 @@ fn read(
             return Ok(None);
         }
         config.listen = address::bind(listen)?;
-        config.former_port = FormerPort::Replaced;
         place = Some(listen.place.clone());
     }
     if let Some(file) = http.path("token_file") {
@@ -201,9 +156,6 @@ pub(super) fn beside_clusters(
     // Reordering the clusters must not count as a change of the server's settings.
     http.hosts.sort();
     http.hosts.dedup();
-    if let Some(former) = http.former() {
-        http.former_port = former_port(&former, clusters, env);
-    }
     let takes_it = |cluster: &&ClusterConfig| {
         let etcd3 = cluster.etcd3.as_ref().map(|etcd3| &etcd3.listen);
         cluster.bind().collides(&http.listen) || etcd3.is_some_and(|l| l.collides(&http.listen))
@@ -222,40 +174,6 @@ pub(super) fn beside_clusters(
             Ok(None)
         }
     }
-}
-
-/// Decides whether the default address of version 0.1 is served. A Patroni that starts later on this
-/// host may need the port for its REST API.
-fn former_port(former: &Bind, clusters: &[ClusterConfig], env: &Env) -> FormerPort {
-    if clusters.iter().any(|it| it.bind().collides(former)) {
-        FormerPort::Reserved("a cluster uses it for Raft")
-    } else if clusters.iter().any(has_local_patroni) {
-        FormerPort::Reserved("a cluster's Patroni runs on this host and may need it")
-    } else if is_patroni_installed(env) {
-        FormerPort::Reserved("Patroni is installed on this host and may need it")
-    } else {
-        FormerPort::Served
-    }
-}
-
-/// Returns `true` if a Patroni of this cluster runs on this host. Host names are not resolved.
-fn has_local_patroni(cluster: &ClusterConfig) -> bool {
-    let own_host = cluster.self_addr.host();
-    let is_local = |host: &str| {
-        host.eq_ignore_ascii_case(own_host)
-            || address::is_loopback(host)
-            || address::ip(host).is_some_and(reactor::is_surely_ours)
-    };
-    cluster.etcd3.is_some()
-        // Only members on this host can reach a loopback address, including those that join later.
-        || address::is_loopback(own_host)
-        || cluster.partner_addrs.iter().any(|it| is_local(it.host()))
-}
-
-/// Returns `true` if the command `patroni` is in `PATH`.
-fn is_patroni_installed(env: &Env) -> bool {
-    let mut directories = env.path("PATH").into_iter().flat_map(std::env::split_paths);
-    directories.any(|it| it.join("patroni").is_file())
 }
 
 /// Reads the token from a file that is named on the command line.

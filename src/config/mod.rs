@@ -55,7 +55,7 @@ pub use cluster::selection::{SelectionRules, SkippedFile, StateClaim};
 pub use cluster::timing::Timing;
 pub use document::Document;
 pub use error::{ConfigError, Place, shown};
-pub use http::{FormerPort, HttpConfig, file_token};
+pub use http::{HttpConfig, file_token};
 pub use notify::{Channel, HttpFormat, MailRelay, NotifyConfig, NotifyTarget, SHELL};
 pub(crate) use patroni::etcd_leftovers;
 pub use patroni::etcd3_section::Etcd3Section;

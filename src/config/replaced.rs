@@ -1,6 +1,5 @@
 //! The file with which `replace-host` marks a successor: `CLUSTER.replaced`, beside the configuration.
-//! It has a digest of the Raft password that the old host knows. It is no key of the configuration,
-//! because an earlier version would refuse that.
+//! It has a digest of the Raft password that the old host knows.
 
 use std::fs::File;
 use std::io::Read as _;

@@ -249,7 +249,9 @@ async fn read_again(
             running: Some(&running),
             refused: &refused,
         };
-        config::load_usable(&source, &Env::of_process(), rules)
+        let mut config = config::load_usable(&source, &Env::of_process(), rules)?;
+        crate::disk::relocation::redirect(&mut config.clusters);
+        Ok::<_, config::ConfigError>(config)
     });
     read.await.map_err(|error| error.to_string())
 }

@@ -45,14 +45,12 @@ pub async fn permit(clusters: RunningClusters, pid1: Rc<ServiceNotifier>) {
 
 async fn why_wait(clusters: &RunningClusters) -> Option<String> {
     let (mut lit, mut left_out, mut darkness) = (Vec::new(), String::new(), None);
-    // An older PID 1 would wait for the proof of every cluster, and repeat the trial forever.
-    let can_leave_out = smol::unblock(|| Path::new(update::LEAVES_OUT).exists()).await;
     for member in clusters.members() {
         // Refresh regardless of the number of clusters, because every member must be reachable.
         member.refresh_peers(1).await;
         let reports = clusters.prober.reports(&member.name);
         let overview = member.assess(&reports, clusters.prober.fresh());
-        let is_dark = can_leave_out && is_dark(&overview, patience(QUIET_TIME));
+        let is_dark = is_dark(&overview, patience(QUIET_TIME));
         if is_dark || is_paused(&overview) {
             left_out += &format!("{}\n", member.name);
         }
@@ -138,8 +136,7 @@ fn is_wanted(signature: &str) -> bool {
     };
     let read = |name| fs::read_to_string(Path::new(update::FOLDER).join(name)).unwrap_or_default();
     let refused = RefusedVersions::parse(&read("refused"));
-    let is_unjudged = Path::new(update::NAMESAKES).exists()
-        && !Fingerprint::all_in(&read("judged")).contains(&signed.fingerprint());
+    let is_unjudged = !Fingerprint::all_in(&read("judged")).contains(&signed.fingerprint());
     let release = signed.release();
     release.is_some_and(|release| is_new(&release, update::system(), &refused, is_unjudged))
 }

@@ -67,9 +67,8 @@ pub struct HeldLock {
     pub is_returning: bool,
     /// The time for which the lock has been held, at least.
     pub duration: Duration,
-    /// Identifies the last write. It is `None` for a holder of version 0.8.0, whose `duration` restarts
-    /// with each renewal.
-    pub write: Option<u64>,
+    /// Identifies the last write.
+    pub write: u64,
 }
 
 /// The last run of `pg-witness maintain` on one host.

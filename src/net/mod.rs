@@ -15,5 +15,5 @@ pub(crate) mod tls;
 
 pub use endpoint::Endpoint;
 pub use stream::Stream;
-#[cfg(all(feature = "tls", feature = "test-hooks"))]
+#[cfg(feature = "test-hooks")]
 pub use tls::check_certificates;

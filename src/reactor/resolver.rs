@@ -5,10 +5,11 @@
 //! appliance's file is also often saved by an editor on Windows or macOS.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read as _};
-use std::iter;
+use std::io::{self, BufReader, Read};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::path::Path;
+
+use encoding_rs_io::DecodeReaderBytes;
 
 const HOSTS_FILE: &str = "/etc/hosts";
 
@@ -35,7 +36,7 @@ pub fn resolve_blocking(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         && Path::new(HOSTS_FILE).is_file()
         && let Ok(file) = File::open(HOSTS_FILE)
     {
-        let mut found = find(BufReader::new(file.take(HOSTS_FILE_BYTES_MAX)), host);
+        let mut found = find(file.take(HOSTS_FILE_BYTES_MAX), host);
         found.sort_by_cached_key(|ip| rank(*ip, source_address(*ip).ok()));
         if !found.is_empty() {
             return Ok(found.into_iter().map(|ip| (ip, port).into()).collect());
@@ -45,9 +46,11 @@ pub fn resolve_blocking(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Returns the addresses that a hosts file lists for `name`.
-fn find(file: impl BufRead, name: &str) -> Vec<IpAddr> {
+fn find(file: impl Read, name: &str) -> Vec<IpAddr> {
     let (mut found, mut line) = (Vec::new(), Vec::new());
-    for byte in utf8_bytes(file).chain(*b"\n") {
+    // The file can be too large to be decoded in memory.
+    let text = BufReader::new(DecodeReaderBytes::new(file));
+    for byte in text.bytes().map_while(Result::ok).chain(*b"\n") {
         if matches!(byte, b'\n' | b'\r') {
             if line.len() <= HOSTS_LINE_BYTES_MAX && found.len() < HOST_ADDRESSES_MAX {
                 let address = address_in(&String::from_utf8_lossy(&line), name);
@@ -68,19 +71,6 @@ fn address_in(line: &str, name: &str) -> Option<IpAddr> {
     let address = fields.next()?;
     fields.find(|field| field.eq_ignore_ascii_case(name))?;
     address.parse().ok()
-}
-
-/// Returns the bytes of a file, converted from UTF-16 if its byte order mark indicates that.
-fn utf8_bytes<'a>(mut file: impl BufRead + 'a) -> Box<dyn Iterator<Item = u8> + 'a> {
-    let unit = match file.fill_buf() {
-        Ok([0xff, 0xfe, ..]) => u16::from_le_bytes,
-        Ok([0xfe, 0xff, ..]) => u16::from_be_bytes,
-        _ => return Box::new(file.bytes().map_while(Result::ok)),
-    };
-    let mut bytes = file.bytes().map_while(Result::ok);
-    let units = iter::from_fn(move || Some(unit([bytes.next()?, bytes.next()?])));
-    let characters = char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER));
-    Box::new(characters.flat_map(|c| c.to_string().into_bytes()))
 }
 
 /// Returns a key that sorts destinations as `getaddrinfo` does (RFC 6724, rules 1, 2, 5 and 6):

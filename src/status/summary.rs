@@ -96,13 +96,6 @@ impl Summary {
         )
     }
 
-    /// Returns the answer whose color the headline has.
-    pub fn severity(&self) -> FailoverAnswer {
-        let clusters = || self.clusters.iter();
-        let has_alarm = clusters().any(|it| it.alarm.is_some()) || !self.watcher.alarms.is_empty();
-        severity(clusters().map(|it| (&it.failover, &it.writes)), has_alarm)
-    }
-
     /// How many clusters have that answer.
     pub fn count(&self, answer: FailoverAnswer) -> usize {
         let answers = self.clusters.iter().map(|line| line.failover.answer);

@@ -1,16 +1,16 @@
 //! Reads the fields of an untrusted JSON object: Patroni's values in the replicated store, and its
-//! responses. The text is scanned once. Each field is then parsed separately, so that an unexpected
-//! value does not affect the other fields. Text that is too long or too deeply nested is rejected.
+//! responses. Each field is parsed separately, so that an unexpected value does not affect the others.
+//! serde_json locates a value without recursion, so its depth needs no limit (S9).
 
 use std::borrow::Cow;
+use std::fmt;
 
-use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, SeqAccess, Visitor};
+use serde::de::{DeserializeOwned, Deserializer, Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
-use serde_json_core::de;
+use serde_json::value::RawValue;
 
 use super::limits::{
-    JSON_BYTES_FIRST, JSON_BYTES_MAX, STATUS_JSON_BYTES_MAX, STATUS_JSON_DEPTH_MAX,
-    STATUS_JSON_FIELDS_MAX,
+    JSON_BYTES_FIRST, JSON_BYTES_MAX, STATUS_JSON_BYTES_MAX, STATUS_JSON_FIELDS_MAX,
 };
 
 #[cfg(test)]
@@ -33,59 +33,55 @@ pub fn encode<T: Serialize>(value: &T) -> Option<String> {
     None
 }
 
-/// An object whose fields are located but not parsed yet.
+/// The keys of an object with their unparsed values, in the order of the text. A repeated key is
+/// listed again. An object with more than `MAX` keys is rejected.
 #[derive(Debug, Default)]
-pub struct Object<'a> {
-    /// The raw text of each key, without its quotes, and of its value.
-    fields: Vec<(&'a str, &'a str)>,
+pub struct Fields<'a, const MAX: usize>(pub Vec<(Cow<'a, str>, &'a RawValue)>);
+
+impl<'de, const MAX: usize> Deserialize<'de> for Fields<'de, MAX> {
+    fn deserialize<D: Deserializer<'de>>(reader: D) -> Result<Self, D::Error> {
+        reader.deserialize_map(Self::default())
+    }
 }
 
-impl<'a> Object<'a> {
-    /// The object in `json`; none if there is no object, or it is beyond the caps.
-    pub fn parse(json: &'a str) -> Option<Self> {
-        if json.len() > STATUS_JSON_BYTES_MAX {
-            return None;
+impl<'de, const MAX: usize> Visitor<'de> for Fields<'de, MAX> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut object: A) -> Result<Self, A::Error> {
+        /// A plain `Cow` would always allocate.
+        #[derive(Deserialize)]
+        struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
+
+        while let Some((Key(key), value)) = object.next_entry()? {
+            if self.0.len() == MAX {
+                return Err(A::Error::custom("too many keys"));
+            }
+            self.0.push((key, value));
         }
+        Ok(self)
+    }
+}
+
+/// An object whose fields are located but not parsed yet.
+#[derive(Debug, Default)]
+pub struct Object<'a>(Fields<'a, STATUS_JSON_FIELDS_MAX>);
+
+impl<'a> Object<'a> {
+    /// Returns the object in `json`, or `None` if there is none or it exceeds a limit.
+    pub fn parse(json: &'a str) -> Option<Self> {
+        let fields = read(json)?;
         #[cfg(test)]
         PARSED_BYTES.set(PARSED_BYTES.get() + json.len());
-        let json = json.trim();
-        let inner = json.strip_prefix('{')?;
-        let mut fields = Vec::new();
-        let (mut start, mut key) = (0, None);
-        let mut end = None;
-        let mut nesting = Nesting::default();
-        for (at, byte) in inner.bytes().enumerate() {
-            let depth = nesting.depth;
-            match (nesting.step(byte)?, depth) {
-                (b':', 0) if key.is_none() => {
-                    key = Some(inner.get(start..at)?);
-                    start = at + 1;
-                }
-                (b',' | b'}', 0) => {
-                    let value = inner.get(start..at)?.trim();
-                    start = at + 1;
-                    match key.take() {
-                        Some(key) => fields.push((unquoted(key)?, value)),
-                        None if byte == b'}' && value.is_empty() && fields.is_empty() => {}
-                        None => return None,
-                    }
-                    if byte == b'}' {
-                        end = Some(start);
-                        break;
-                    }
-                }
-                _ => {}
-            }
-            if fields.len() > STATUS_JSON_FIELDS_MAX {
-                return None;
-            }
-        }
-        (end? == inner.len()).then_some(Self { fields })
+        Some(Self(fields))
     }
 
     /// Whether it has no field.
     pub fn is_empty(&self) -> bool {
-        self.fields.is_empty()
+        self.0.0.is_empty()
     }
 
     /// The field at `path`; none if it is not there, or is no `T`.
@@ -117,86 +113,26 @@ impl<'a> Object<'a> {
 
     /// The names of its fields, at most `max` of them.
     pub fn names(&self, max: usize) -> Vec<String> {
-        let names = self.fields.iter().filter_map(|(key, _)| text(key));
+        let names = self.0.0.iter().map(|(key, _)| key.to_string());
         names.take(max).collect()
     }
 
     /// Returns the raw value of a field. The last of duplicate keys wins, as in Python.
     fn value(&self, name: &str) -> Option<&'a str> {
-        let is_it = |key: &str| match key.contains('\\') {
-            true => text(key).is_some_and(|key| key == name),
-            false => key == name,
-        };
-        let mut fields = self.fields.iter().rev();
-        fields.find(|(key, _)| is_it(key)).map(|(_, value)| *value)
+        let (_, value) = self.0.0.iter().rfind(|(key, _)| key == name)?;
+        Some(value.get())
     }
 }
 
-/// Returns the text of each element of the list in `json`, as far as it is a list.
+/// Returns the text of each element of the list in `json`. Any other value has no elements.
 pub fn elements(json: &str) -> impl Iterator<Item = &str> {
-    let list = json.trim().strip_prefix('[').unwrap_or_default();
-    let (mut nesting, mut start) = (Nesting::default(), 0);
-    let ends = list.bytes().enumerate().filter_map(move |(at, byte)| {
-        let depth = nesting.depth;
-        (matches!(nesting.step(byte), Some(b',' | b']')) && depth == 0).then_some(at)
-    });
-    ends.filter_map(move |end| {
-        Some(
-            list.get(std::mem::replace(&mut start, end + 1)..end)?
-                .trim(),
-        )
-    })
+    let list: Vec<&RawValue> = serde_json::from_str(json).unwrap_or_default();
+    list.into_iter().map(RawValue::get)
 }
 
-/// How many elements the list in `json` has.
+/// Returns the number of elements of the list in `json`.
 pub fn count(json: &str) -> Option<u64> {
-    if json.len() > STATUS_JSON_BYTES_MAX {
-        return None;
-    }
-    let mut nesting = Nesting::default();
-    for byte in json.bytes() {
-        nesting.step(byte)?;
-    }
-    read::<Count>(json).map(|Count(count)| count)
-}
-
-/// The state of a scan through a JSON text.
-#[derive(Default)]
-struct Nesting {
-    depth: usize,
-    in_text: bool,
-    escaped: bool,
-}
-
-impl Nesting {
-    /// Consumes one byte. Returns it if it is a separator or a closing bracket, and 0 otherwise.
-    /// Returns `None` beyond the maximum depth, because the parser skips unwanted values
-    /// recursively (S9).
-    fn step(&mut self, byte: u8) -> Option<u8> {
-        match byte {
-            _ if self.escaped => self.escaped = false,
-            b'\\' if self.in_text => self.escaped = true,
-            b'"' => self.in_text = !self.in_text,
-            _ if self.in_text => {}
-            b'[' | b'{' => self.depth += 1,
-            b']' | b'}' => {
-                self.depth = self.depth.saturating_sub(1);
-                return Some(byte);
-            }
-            b':' | b',' => return Some(byte),
-            _ => {}
-        }
-        (self.depth <= STATUS_JSON_DEPTH_MAX).then_some(0)
-    }
-}
-
-fn unquoted(key: &str) -> Option<&str> {
-    key.trim().strip_prefix('"')?.strip_suffix('"')
-}
-
-/// Unescapes the raw text of a key.
-fn text(key: &str) -> Option<String> {
-    read(&format!("\"{key}\""))
+    read::<Vec<IgnoredAny>>(json)?.len().try_into().ok()
 }
 
 /// Returns the string in `json`, or `None` for any other value.
@@ -204,70 +140,8 @@ pub fn string(json: &str) -> Option<String> {
     read(json)
 }
 
-/// Parses a value. The caller must have checked its depth.
-fn read<T: DeserializeOwned>(json: &str) -> Option<T> {
-    let json = without_surrogate_pairs(json);
-    let mut unescaped = vec![0; json.len()];
-    let mut reader = de::Deserializer::new(json.as_bytes(), Some(&mut unescaped));
-    Option::<T>::deserialize(&mut reader).ok().flatten()
-}
-
-/// Replaces each escaped surrogate pair by its character. Python writes every character beyond U+FFFF
-/// as such a pair, and `serde-json-core` rejects it.
-fn without_surrogate_pairs(json: &str) -> Cow<'_, str> {
-    const ESCAPE_BYTES: usize = r"\u0000".len();
-    let unit = |at: usize| {
-        let digits = json.get(at..at + ESCAPE_BYTES)?.strip_prefix(r"\u")?;
-        u16::from_str_radix(digits, 16).ok()
-    };
-    let character = |at: usize| {
-        let first = char::decode_utf16([unit(at)?, unit(at + ESCAPE_BYTES)?]).next();
-        first?.ok().filter(|it| it.len_utf16() == 2)
-    };
-    let (mut joined, mut copied, mut next) = (String::new(), 0, 0);
-    while let Some(at) = json
-        .get(next..)
-        .and_then(|rest| Some(next + rest.find('\\')?))
-    {
-        // The character after a backslash starts no escape.
-        next = at + 2;
-        if let Some(character) = character(at) {
-            joined.push_str(json.get(copied..at).unwrap_or_default());
-            joined.push(character);
-            next = at + 2 * ESCAPE_BYTES;
-            copied = next;
-        }
-    }
-    if copied == 0 {
-        json.into()
-    } else {
-        (joined + json.get(copied..).unwrap_or_default()).into()
-    }
-}
-
-/// How many elements a list has.
-struct Count(u64);
-
-impl<'de> Deserialize<'de> for Count {
-    fn deserialize<D: Deserializer<'de>>(reader: D) -> Result<Self, D::Error> {
-        struct Elements;
-        impl<'de> Visitor<'de> for Elements {
-            type Value = Count;
-
-            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("a list")
-            }
-
-            fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Count, A::Error> {
-                let mut count = 0;
-                while list.next_element::<IgnoredAny>()?.is_some() {
-                    count += 1;
-                }
-                Ok(Count(count))
-            }
-        }
-        reader.deserialize_seq(Elements)
-    }
+fn read<'a, T: Deserialize<'a>>(json: &'a str) -> Option<T> {
+    (json.len() <= STATUS_JSON_BYTES_MAX).then(|| serde_json::from_str(json).ok())?
 }
 
 #[cfg(test)]
@@ -340,6 +214,14 @@ mod tests {
             assert!(Object::parse(text).is_none(), "{text:.40}");
             assert_eq!(count(text), None, "{text:.40}");
         }
+    }
+
+    #[test]
+    fn deeply_nested_value_is_skipped() {
+        let deep = format!("{}{}", "[".repeat(200_000), "]".repeat(200_000));
+        let json = format!(r#"{{"a": {deep}, "b": 1}}"#);
+        assert_eq!(Object::parse(&json).unwrap().get(&["b"]), Some(1));
+        assert_eq!(count(&deep), Some(1));
     }
 
     proptest::proptest! {

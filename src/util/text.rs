@@ -1,7 +1,25 @@
-//! Makes external text safe: which characters may reach a terminal, a log or a page,
+//! External text: how a file becomes text, which characters may reach a terminal, a log or a page,
 //! and how to quote text for a shell.
 
 pub use pysyncobj::text::is_harmful;
+use zeroize::Zeroizing;
+
+/// Returns the text of a file that a person has saved: UTF-8, or what its byte order mark says.
+///
+/// # Errors
+/// The bytes are invalid in that encoding. The error has the text, with U+FFFD in their place.
+pub fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, Zeroizing<String>> {
+    match encoding_rs::UTF_8.decode(bytes) {
+        (text, _, false) => Ok(text.into_owned().into()),
+        (text, _, true) => Err(text.into_owned().into()),
+    }
+}
+
+/// Like [`decode`], but accepts invalid bytes.
+pub fn decode_lossy(bytes: &[u8]) -> Zeroizing<String> {
+    let (Ok(text) | Err(text)) = decode(bytes);
+    text
+}
 
 /// Returns the text as one line, with each harmful character replaced by its escape.
 pub fn escaped(text: &str) -> String {

@@ -83,8 +83,7 @@ def opened(recorded: Path, image: Path, within: Path, expected: Facts = frozense
         if "wireguard" in json.loads(settings)["appliance"]:
             awaited.append(r"The public key of this board is [\w+/]+=")
         for file in recorded.glob("*-aarch64"):
-            # Nothing is expected while a commit is recorded, and its card may be too old to answer.
-            push(cluster, file, refused=f"{VERSION} has failed here", may_be_silent=not expected)
+            push(cluster, file, refused=f"{VERSION} has failed here")
             awaited.append(rf"{VERSION}.*exit status \d+")
 
         def known() -> Facts:

@@ -25,7 +25,7 @@ FORMS = [
     "migrate missing.yml", "adopt --accept-loss stereo -c witness.yml", "reset stereo -c witness.yml",
     "recover stereo -c witness.yml", "recover --accept-loss --primary a stereo -c witness.yml",
     "completions bash", "completions zsh", "completions fish", "help", "help status", "--version", "-V", "--help", "-h",
-    "status --help", "raft --help", "status --json --json", "list", "version",
+    "status --help", "raft --help", "list", "version",
     "raft status -c witness.yml", "raft members -c witness.yml",
     "dcs list -c witness.yml", "dcs get sync -c witness.yml", "dcs delete missing --force --if-exists --address 10.77.0.11:1",
     "new-cluster orders pg1=10.77.0.11 pg2=10.77.0.12 witness=10.77.0.13", "checkpoint missing.yml",

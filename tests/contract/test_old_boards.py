@@ -1,4 +1,4 @@
-"""An update leaves a board's PID 1 as it is. Today's program runs under that of d48b66f, which is played
+"""An update leaves a board's PID 1 as it is. Today's program runs under that of 0.9.0, which is played
 here: its words, paths and times stand below as that commit has them, and must never follow a change."""
 
 import hashlib
@@ -45,6 +45,8 @@ class OldBoard:
         for folder in ("boot", "data", "etc", "proc", "programs", "run/appliance", "tmp"):
             (self.root / folder).mkdir(parents=True)
         os.chown(self.root / "data", USER, USER)
+        for name in ("leaves-out", "namesakes", "update-receipt"):
+            self.tell(name, "")
         shutil.copy(paths.pg_witness(), self.root / "programs/pg-witness")
         # Unlike a board's, the program of the tests may be linked dynamically.
         needed = subprocess.run(["ldd", paths.pg_witness()], capture_output=True, text=True).stdout
@@ -135,13 +137,22 @@ def test_it_shows_what_pid_1_tells_and_leaves_a_program_where_that_looks(board, 
     signature = f"untrusted comment: x\nRUQf\ntrusted comment: {sign.comment('91.0.0', 'aarch64')}\nabcd\n"
     (tmp_path / "next").write_text("program")
     (tmp_path / "next.minisig").write_text(signature)
-    pushed = board.witness.machine.run(paths.pg_witness(), "update", "push", board.witness.address, tmp_path / "next",
-                                       capture_output=True, text=True, timeout=LIMIT_S)
-    assert "cannot say here" in pushed.stdout and "Its page" in pushed.stdout
-    assert (board.root / "data/update/offered").read_text() == signature + "program"
+    command = [paths.pg_witness(), "update", "push", board.witness.address, tmp_path / "next"]
+    push, offered = Process(command, tmp_path / "push.log", board.witness.machine), board.root / "data/update/offered"
+    await_that(lambda: offered.exists() and offered.read_text() == signature + "program", LIMIT_S, push.log.read_text)
+    board.tell("update-receipt", f"#{hashlib.sha256(b'abcd').hexdigest()[:16]} 1 offered It waits.")
+    await_that(lambda: "It waits." in push.log.read_text(), LIMIT_S, push.log.read_text)
 
 
-@pytest.mark.parametrize("pid_1", ["released", "tells namesakes apart", "has judged it"])
+def test_an_earlier_pid_1_is_reported(board):
+    board.start()
+    board.hear(r"^WATCHDOG=1$")
+    assert "older than 0.9.0" not in board.shows("/status.txt")
+    (board.root / "run/appliance/leaves-out").unlink()
+    assert "older than 0.9.0" in board.shows("/status.json")
+
+
+@pytest.mark.parametrize("pid_1", ["has not judged it", "has judged it"])
 def test_it_fetches_a_system_of_the_same_version_only_if_pid_1_would_judge_it(board, tmp_path, pid_1):
     name, web, update = "91.0.0+6.1.2", tmp_path / "web", board.root / "data/update"
     comment = sign.comment(name, platform.machine(), name="pg-witness-system")
@@ -149,8 +160,6 @@ def test_it_fetches_a_system_of_the_same_version_only_if_pid_1_would_judge_it(bo
     (web / f"pg-witness-{platform.machine()}").write_text("system")
     (web / f"pg-witness-{platform.machine()}.minisig").write_text(f"x\nRUQf\ntrusted comment: {comment}\nabcd\n")
     board.tell("system", name)
-    if pid_1 != "released":
-        board.tell("namesakes", "")
     if pid_1 == "has judged it":
         update.mkdir()
         (update / "judged").write_text("#" + hashlib.sha256(b"abcd").hexdigest()[:16])
@@ -165,7 +174,7 @@ def test_it_fetches_a_system_of_the_same_version_only_if_pid_1_would_judge_it(bo
                    board.witness.output)
     finally:
         server.kill()
-    assert (update / "offered").exists() == (pid_1 == "tells namesakes apart")
+    assert (update / "offered").exists() == (pid_1 == "has not judged it")
 
 
 def test_it_is_told_that_state_was_lost(board):

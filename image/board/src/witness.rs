@@ -59,7 +59,7 @@ pub struct WitnessProcess {
     update_message: Option<UpdateMessage>,
     /// The vote state that the witness last reported.
     state: Option<VoteState>,
-    /// The vote state without the sites whose servers are unreachable. Version 0.8.0 does not report it.
+    /// The vote state without the sites whose servers are unreachable.
     trial_state: Option<VoteState>,
     /// The reason that it last gave for not voting, with the remedy.
     obstacle: Option<String>,

@@ -26,7 +26,7 @@ use crate::util::limits::LEASES_MAX;
 pub struct LeaseId(pub u64);
 
 impl LeaseId {
-    /// The top byte of an id that carries its TTL. Ids of earlier releases are smaller.
+    /// The top byte of an id that carries its TTL.
     const MARK: u64 = 0x70;
     /// Mask of the two fields below that byte: the TTL in seconds, and the grantor.
     const FIELD: u64 = 0xfff;

@@ -13,7 +13,6 @@ use super::site::{AskedClusters, Site};
 use super::writer::{
     Body, HEALTHY_HEADER, JSON, NOT_FOUND, READ_ONLY_HEADER, TEXT, VERDICT_HEADER, send, whole,
 };
-use super::{page, plain};
 use crate::config::nearest;
 use crate::driver::Driver;
 use crate::net::Stream;
@@ -43,8 +42,7 @@ pub(super) async fn answer(
         let body = history(request, &asked.running);
         return send(stream, request, String::new(), body).await;
     }
-    let for_people = matches!(request.path.as_str(), "/status.txt" | "/status.html");
-    let is_list = for_people && detail(request) != Detail::Verbose;
+    let is_list = request.path == "/status.txt" && detail(request) != Detail::Verbose;
     let many = is_list && cluster.is_none() && site.has_several();
     if many || request.path == "/clusters.json" {
         let summary = site.summary(&asked).await;
@@ -96,7 +94,6 @@ fn details<'a>(request: &HttpRequest, overview: &'a Overview) -> Body<'a> {
     match (request.path.as_str(), format.as_str()) {
         ("/status.txt", "nagios") => Body::new(TEXT, once(nagios::status(overview))),
         ("/status.txt", _) => Body::new(TEXT, table::status(overview, detail(request), style)),
-        ("/status.html", _) => Body::new(page::CONTENT_TYPE, plain::details(overview)),
         ("/topology.txt", _) => Body::new(TEXT, table::topology(overview, style)),
         ("/topology.json", "charm") => Body::new(JSON, charm::topology(overview)),
         ("/topology.json", _) => Body::new(JSON, json::topology(overview)),
@@ -123,7 +120,6 @@ fn lines<'a>(request: &HttpRequest, summary: &'a Summary) -> Body<'a> {
             TEXT,
             table::summary(summary, detail(request), style(request)),
         ),
-        ("/status.html", _) => Body::new(page::CONTENT_TYPE, plain::list(summary)),
         _ => Body::new(JSON, json::summary(summary)),
     }
 }

@@ -16,7 +16,7 @@
 //! * [`site`]: the data that is served; [`response`]: checks and routes a request; `clusters`: the
 //!   responses that describe clusters;
 //! * `writer`: sends a response; `usage`: the resource usage of the process;
-//! * [`page`]: the status page and its security headers; `plain`: the page without scripts;
+//! * [`page`]: the status page and its security headers;
 //! * [`server`]: sockets and timeouts; [`connections`]: open connections;
 //! * [`slots`]: admission and eviction under load; [`token`]: compares credentials;
 //! * [`client`]: the requests of our own commands.
@@ -25,7 +25,6 @@ pub(crate) mod client;
 mod clusters;
 pub(crate) mod connections;
 mod page;
-mod plain;
 pub(crate) mod request;
 mod response;
 pub mod server;

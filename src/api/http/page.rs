@@ -29,18 +29,6 @@ pub fn security() -> String {
     )
 }
 
-/// Returns the page's style sheet, for `plain`.
-pub(super) fn style() -> &'static str {
-    inner("style")
-}
-
-/// Returns the page's drawing of three hosts, with placeholders such as `{name0}`.
-pub(super) fn drawing() -> &'static str {
-    let behind = PAGE.split_once("<template id=\"drawing\">");
-    let within = behind.and_then(|(_, rest)| rest.split_once("</template>"));
-    within.map_or("", |(within, _)| within)
-}
-
 /// Returns the content of the page's first element with this tag.
 fn inner(tag: &str) -> &'static str {
     let behind = PAGE.split_once(&format!("<{tag}>"));

@@ -54,9 +54,9 @@ pub async fn answer(site: &Rc<Site>, request: &HttpRequest, stream: &Stream) -> 
             return send(stream, request, String::new(), page).await;
         }
         "/events.json" => return send(stream, request, String::new(), events(request)).await,
-        "/status.json" | "/status.txt" | "/status.html" | "/clusters.json" | "/topology.json"
-        | "/topology.txt" | "/members.json" | "/members.txt" | "/metrics" | "/history.json"
-        | "/history.txt" | HEALTH_CHECK => return clusters::answer(site, request, stream).await,
+        "/status.json" | "/status.txt" | "/clusters.json" | "/topology.json" | "/topology.txt"
+        | "/members.json" | "/members.txt" | "/metrics" | "/history.json" | "/history.txt"
+        | HEALTH_CHECK => return clusters::answer(site, request, stream).await,
         _ => (NOT_FOUND, "Not found.\n".into()),
     };
     whole(stream, request, status, "", &text).await

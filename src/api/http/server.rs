@@ -29,30 +29,13 @@ pub async fn serve(site: Rc<Site>, config: HttpConfig) {
         (_, reloaded) => reloaded,
     };
     let scheme = if tls.is_some() { "https" } else { "http" };
-    let configured = async {
-        let (listener, at) = listen(
-            &config.listen,
-            "http: the status page and API are unavailable",
-        )
-        .await;
-        log::info!("http: the status is at {scheme}://{at}/");
-        accept(&listener, &site, &connections, &tls).await;
-    };
-    let former = async {
-        if let Some(notice) = config.former_port_notice() {
-            log::info!("http: {notice}");
-        }
-        let Some(bind) = config.former() else { return };
-        // No retry: a process that uses the port must be able to bind it again after its restart.
-        match try_listen(&bind).await {
-            Ok((listener, at)) => {
-                log::info!("http: the status is also at {scheme}://{at}/");
-                accept(&listener, &site, &connections, &tls).await;
-            }
-            Err(error) => site.report_former_port(&bind, &error),
-        }
-    };
-    smol::future::zip(configured, former).await;
+    let (listener, at) = listen(
+        &config.listen,
+        "http: the status page and API are unavailable",
+    )
+    .await;
+    log::info!("http: the status is at {scheme}://{at}/");
+    accept(&listener, &site, &connections, &tls).await;
 }
 
 /// Connections outlive their server, so that a reload interrupts no response.

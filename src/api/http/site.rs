@@ -11,7 +11,7 @@ use super::request::{HttpRequest, INTENDED_MAX, Policy};
 use super::usage::Usage;
 use crate::appliance::host;
 use crate::appliance::host::start::StartCause;
-use crate::config::{Bind, HttpConfig};
+use crate::config::HttpConfig;
 use crate::driver::Driver;
 use crate::driver::liveness::ProgressWatch;
 use crate::failover::{Assessment, Note};
@@ -64,8 +64,6 @@ pub struct Site {
     started_at_s: Cell<u64>,
     /// The alarms about the configuration, which change at a reload.
     pub alarms: Rc<RefCell<Vec<Note>>>,
-    /// The sentence about the former default port, if that is not served.
-    port_note: RefCell<Option<String>>,
     /// The results of the notifications.
     pub notifications: Box<dyn Fn() -> Vec<NotificationOverview>>,
     /// The port's certificate, if the caller reloads it. Otherwise the server reads it once.
@@ -90,7 +88,6 @@ impl Site {
             about: Box::new(|| Box::pin(smol::unblock(host::system))),
             configured: Box::new(configured),
             alarms: Rc::default(),
-            port_note: RefCell::default(),
             notifications: Box::new(Vec::new),
             tls: None,
             certificates: Box::new(Default::default),
@@ -146,16 +143,6 @@ impl Site {
         if let Some(times) = self.throttles.count("accept") {
             log::warn!("http: cannot accept a connection: {error}{times}");
         }
-    }
-
-    /// Records that the former default port cannot be bound.
-    pub fn report_former_port(&self, bind: &Bind, error: &io::Error) {
-        let note = format!(
-            "The page is not served at its former address {bind}: {error}. Set http.listen to \
-             end this note."
-        );
-        log::info!("http: {note}");
-        self.port_note.replace(Some(note));
     }
 
     /// All clusters, or the one of that name.
@@ -228,8 +215,7 @@ impl Site {
             .ok()
             .and_then(|now| now.checked_sub(self.started.elapsed()));
         let (certificates, tls_notes) = (self.certificates)();
-        let mut notes = [host::notes(), tls_notes].concat();
-        notes.extend(self.port_note.borrow().clone());
+        let notes = [host::notes(), tls_notes].concat();
         Watcher {
             start_time_s: started.map(|started| self.started_at(started.as_secs())),
             version: env!("CARGO_PKG_VERSION"),

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use crate::reactor;
+use crate::util::limits::OLDEST_VERSION;
 use crate::util::limits::{BOARD_EVENTS_MAX, EVENT_CHARS_MAX, NOTE_CHARS_MAX, NOTES_MAX};
 use crate::util::logging::ring::KeptEvent;
 
@@ -25,8 +26,7 @@ pub const NOTES: &str = "/run/appliance/notes";
 /// the time since the epoch. It exists only on an appliance.
 pub const EVENTS: &str = "/run/appliance/events";
 
-/// The prefix of the notification that reports to PID 1 why the witness does not vote. An older PID
-/// 1 ignores it.
+/// The prefix of the notification that reports to PID 1 why the witness does not vote.
 pub const OBSTACLE: &str = "PG_WITNESS_OBSTACLE=";
 
 /// Longest line of [`EVENTS`] without its text, in bytes: three numbers and a level.
@@ -117,6 +117,12 @@ pub fn factory_reset() -> String {
 pub fn notes() -> Vec<String> {
     let mut notes = read_notes(Path::new(NOTES));
     if is_board() {
+        notes.extend((!Path::new(super::update::SUPPORTED).exists()).then(|| {
+            format!(
+                "This appliance's OS image is older than {OLDEST_VERSION}, so its updates and TLS may fail. Install a \
+                 current OS image, or write a new card: see pg-witness help appliance-updates."
+            )
+        }));
         let kernel = rustix::system::uname();
         notes.extend(age::note(
             &kernel.version().to_string_lossy(),

@@ -1,73 +1,44 @@
-//! Ed25519 and ChaCha20-Poly1305 from ring, which only a build with TLS contains. In other builds
-//! every function returns `None`.
+//! Ed25519 and ChaCha20-Poly1305 from ring.
 
-pub(super) use self::backend::{decrypt, encrypt, public_key, sign, verify};
+use ring::aead::{self, Aad, CHACHA20_POLY1305, LessSafeKey, UnboundKey};
+use ring::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
 
 /// A secret or public key.
 pub(super) type KeyBytes = [u8; 32];
 pub(super) type Nonce = [u8; 12];
 pub(super) type Signature = [u8; 64];
 
-#[cfg(feature = "tls")]
-mod backend {
-    use ring::aead::{self, Aad, CHACHA20_POLY1305, LessSafeKey, UnboundKey};
-    use ring::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
-
-    use super::{KeyBytes, Nonce, Signature};
-
-    pub fn public_key(seed: &KeyBytes) -> Option<KeyBytes> {
-        let pair = Ed25519KeyPair::from_seed_unchecked(seed).ok()?;
-        pair.public_key().as_ref().try_into().ok()
-    }
-
-    pub fn sign(seed: &KeyBytes, message: &[u8]) -> Option<Signature> {
-        let pair = Ed25519KeyPair::from_seed_unchecked(seed).ok()?;
-        pair.sign(message).as_ref().try_into().ok()
-    }
-
-    pub fn verify(public: &KeyBytes, message: &[u8], signature: &Signature) -> Option<()> {
-        let key = UnparsedPublicKey::new(&ED25519, public);
-        key.verify(message, signature).ok()
-    }
-
-    pub fn encrypt(key: &KeyBytes, nonce: Nonce, text: &mut Vec<u8>) -> Option<()> {
-        let nonce = aead::Nonce::assume_unique_for_key(nonce);
-        let sealed = aead_key(key)?.seal_in_place_append_tag(nonce, Aad::empty(), text);
-        sealed.ok()
-    }
-
-    pub fn decrypt<'a>(key: &KeyBytes, nonce: Nonce, text: &'a mut [u8]) -> Option<&'a mut [u8]> {
-        let nonce = aead::Nonce::assume_unique_for_key(nonce);
-        aead_key(key)?.open_in_place(nonce, Aad::empty(), text).ok()
-    }
-
-    fn aead_key(key: &KeyBytes) -> Option<LessSafeKey> {
-        let key = UnboundKey::new(&CHACHA20_POLY1305, key);
-        key.ok().map(LessSafeKey::new)
-    }
+pub(super) fn public_key(seed: &KeyBytes) -> Option<KeyBytes> {
+    let pair = Ed25519KeyPair::from_seed_unchecked(seed).ok()?;
+    pair.public_key().as_ref().try_into().ok()
 }
 
-#[cfg(not(feature = "tls"))]
-mod backend {
-    use super::{KeyBytes, Nonce, Signature};
+pub(super) fn sign(seed: &KeyBytes, message: &[u8]) -> Option<Signature> {
+    let pair = Ed25519KeyPair::from_seed_unchecked(seed).ok()?;
+    pair.sign(message).as_ref().try_into().ok()
+}
 
-    pub fn public_key(_: &KeyBytes) -> Option<KeyBytes> {
-        None
-    }
+pub(super) fn verify(public: &KeyBytes, message: &[u8], signature: &Signature) -> Option<()> {
+    let key = UnparsedPublicKey::new(&ED25519, public);
+    key.verify(message, signature).ok()
+}
 
-    pub fn sign(_: &KeyBytes, _: &[u8]) -> Option<Signature> {
-        None
-    }
+pub(super) fn encrypt(key: &KeyBytes, nonce: Nonce, text: &mut Vec<u8>) -> Option<()> {
+    let nonce = aead::Nonce::assume_unique_for_key(nonce);
+    let sealed = aead_key(key)?.seal_in_place_append_tag(nonce, Aad::empty(), text);
+    sealed.ok()
+}
 
-    pub fn verify(_: &KeyBytes, _: &[u8], _: &Signature) -> Option<()> {
-        None
-    }
+pub(super) fn decrypt<'a>(
+    key: &KeyBytes,
+    nonce: Nonce,
+    text: &'a mut [u8],
+) -> Option<&'a mut [u8]> {
+    let nonce = aead::Nonce::assume_unique_for_key(nonce);
+    aead_key(key)?.open_in_place(nonce, Aad::empty(), text).ok()
+}
 
-    pub fn encrypt(_: &KeyBytes, _: Nonce, _: &mut Vec<u8>) -> Option<()> {
-        None
-    }
-
-    pub fn decrypt<'a>(_: &KeyBytes, _: Nonce, _: &'a mut [u8]) -> Option<&'a mut [u8]> {
-        None
-    }
+fn aead_key(key: &KeyBytes) -> Option<LessSafeKey> {
+    let key = UnboundKey::new(&CHACHA20_POLY1305, key);
+    key.ok().map(LessSafeKey::new)
 }

@@ -10,6 +10,7 @@ use zeroize::Zeroizing;
 
 use super::cipher::{self, KeyBytes, Nonce};
 use super::request::Request;
+use crate::util::text::decode_lossy;
 
 /// The file of the operator's key, beside the appliance's directory.
 pub const OPERATOR_KEY_FILE: &str = "operator.key";
@@ -53,7 +54,7 @@ impl OperatorKey {
 
     /// Returns `true` if a file with these contents holds an operator's key.
     pub fn is_in(contents: &[u8]) -> bool {
-        String::from_utf8_lossy(contents).contains(OPERATOR_LABEL)
+        decode_lossy(contents).contains(OPERATOR_LABEL)
     }
 
     /// Returns the contents of [`OPERATOR_KEY_FILE`].
@@ -108,10 +109,8 @@ fn encode(label: &str, first: &KeyBytes, second: &KeyBytes) -> Zeroizing<String>
     format!("{label}{}\n", BASE64.encode(bytes)).into()
 }
 
-/// Accepts the byte order mark and line ends that an editor may add.
 fn decode(label: &str, text: &str) -> Option<(KeyBytes, KeyBytes)> {
-    let text = text.trim_start_matches('\u{feff}').trim();
-    let bytes = Zeroizing::new(BASE64.decode(text.strip_prefix(label)?).ok()?);
+    let bytes = Zeroizing::new(BASE64.decode(text.trim().strip_prefix(label)?).ok()?);
     let (first, second) = bytes.split_first_chunk()?;
     Some((*first, second.try_into().ok()?))
 }

@@ -23,7 +23,7 @@ pub const DIRECTORY: &str = "/data/remote";
 /// The directory in RAM into which PID 1 unpacks configurations, one in each subdirectory.
 pub const UNPACKED: &str = "/run/appliance/received";
 
-/// The file with the [`RemoteState`]. An older PID 1 does not write it.
+/// The file with the [`RemoteState`].
 pub const STATE: &str = "/run/appliance/remote";
 
 /// The name of an appliance's configuration file.
@@ -72,5 +72,4 @@ pub fn is_enabled() -> bool {
 }
 
 #[cfg(test)]
-#[cfg(feature = "tls")]
 mod tests;

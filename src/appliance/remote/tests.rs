@@ -26,7 +26,7 @@ fn configure(names: &[&str]) -> Request {
 
 #[test]
 fn keys_from_their_files_open_each_request() {
-    let saved = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let saved = |text: &str| text.replace('\n', "\r\n");
     let operator = OperatorKey::parse(&saved(&key(1, 2).text())).unwrap();
     let appliance = ApplianceKey::parse(&saved(&key(1, 2).appliance_key().text())).unwrap();
     for sent in [

@@ -72,7 +72,7 @@ pub struct Build {
     /// The version of the binary or OS image.
     pub version: Version,
     /// The fingerprint of an OS image's kernel and initramfs. `None` matches every build of the
-    /// version, and is used for a binary and for an OS image that the PID 1 of 0.2.0 has tried.
+    /// version, and is used for a binary and for a stored refusal without a fingerprint.
     pub content: Option<Fingerprint>,
 }
 

@@ -53,15 +53,11 @@ pub const WANTED: &str = "/run/appliance/update";
 /// The file with the version of the running OS image. It exists only if that image can be updated.
 pub const SYSTEM: &str = "/run/appliance/system";
 
-/// A file that exists if PID 1 distinguishes OS images of the same version. The PID 1 of 0.2.0 does
-/// not.
-pub const NAMESAKES: &str = "/run/appliance/namesakes";
-
 /// The file with the names of the clusters that a trial leaves out, one on each line.
 pub const LEFT_OUT: &str = "/data/update/left-out";
 
-/// A file that exists if PID 1 reads [`LEFT_OUT`]. The PID 1 of 0.8.0 does not.
-pub const LEAVES_OUT: &str = "/run/appliance/leaves-out";
+/// A file that each supported PID 1 creates.
+pub const SUPPORTED: &str = "/run/appliance/leaves-out";
 
 /// The `sd_notify(3)` variable with the worst vote state among the clusters that are not dark.
 pub const TRIAL_STATE: &str = "X_TRIAL_STATE";
@@ -79,7 +75,7 @@ const TRUSTED_COMMENT: &str = "trusted comment: ";
 const FREE_BYTES_MIN: u64 = 4 << 20;
 
 /// How much of [`FREE_BYTES_MIN`] a binary may occupy until it replaces the installed one. Without
-/// this, a Raspberry Pi card of 0.2.0 has no room for two binaries of 6 MB. The Raft logs reserve
+/// this, the smallest Raspberry Pi card has no room for two binaries. The Raft logs reserve
 /// their own space.
 const BORROWED_BYTES_MAX: u64 = 3 << 20;
 

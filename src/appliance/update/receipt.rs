@@ -6,7 +6,7 @@ use std::str::FromStr;
 use super::build::Fingerprint;
 use super::events::UpdateEvent;
 
-/// The file with the last receipt, which is initially empty. The PID 1 of 0.2.0 does not create it.
+/// The file with the last receipt, which is initially empty.
 pub const FILE: &str = "/run/appliance/update-receipt";
 
 /// The first response to an upload, written `SIGNATURE EVENT`.

@@ -21,8 +21,7 @@ pub const REPLACED: &str = "has run here before, and was replaced";
 pub struct RefusedVersions(BTreeMap<Build, String>);
 
 impl RefusedVersions {
-    /// Parses the file `refused`, whose lines are `BUILD REASON`. The PID 1 of 0.2.0 reads a
-    /// fingerprint as part of the reason, and so refuses every build of that version.
+    /// Parses the file `refused`, whose lines are `BUILD REASON`.
     pub fn parse(text: &str) -> Self {
         let lines = text.lines().filter_map(Build::split);
         Self(lines.map(|(build, why)| (build, why.into())).collect())
@@ -111,7 +110,7 @@ mod tests {
             let found = refused.why(system(version, content));
             assert_eq!(found.as_deref(), why, "{version} {content}");
         }
-        // The PID 1 of 0.2.0 must be able to parse each line.
+        // Each line begins with a version.
         for line in file.lines() {
             assert!(line.split_once(' ').unwrap().0.parse::<Version>().is_ok());
         }

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::SignedBinary;
 
-/// The public keys that PID 1 trusts, one on each line. An older PID 1 does not write the file.
+/// The public keys that PID 1 trusts, one on each line.
 pub const FILE: &str = "/run/appliance/update-keys";
 
 /// The reason for a refusal if the appliance trusts no key.

@@ -17,15 +17,13 @@ use crate::appliance::remote::keys::{
 use crate::appliance::remote::request::{Files, is_file_name};
 use crate::appliance::remote::{CONFIGURATION, REPORT_FILE};
 use crate::cli::failure::Failure;
-use crate::cli::options::PASSWORD_FILE;
 use crate::cli::output::write_private;
 use crate::cli::upload::Port;
 use crate::config::{self, ClusterConfig, Config, ConfigSource, Env, ON_A_BOARD, shown};
 use crate::reactor;
 use crate::util::limits::{REMOTE_BYTES_MAX, REMOTE_FILES_MAX};
 use crate::util::secret::Secret;
-
-const NEEDS_TLS: &str = "remote administration requires a build of pg-witness with TLS";
+use crate::util::text::decode_lossy;
 
 /// A directory with a valid configuration.
 pub(super) struct Directory {
@@ -41,21 +39,21 @@ impl Directory {
         // The variables of this host do not apply to the appliance.
         let card = Env::default()
             .with(ON_A_BOARD, "1")
-            .with_card(&args.directory);
-        let source = ConfigSource::named(Some(args.directory.join(CONFIGURATION)));
-        let password = |file: &Path| config::read_password(file, PASSWORD_FILE.name, env);
+            .with_card(args.directory());
+        let source = ConfigSource::named(Some(args.directory().join(CONFIGURATION)));
+        let password = |file: &Path| config::read_password(file, "--password-file", env);
         Ok(Self {
             config: config::load(&source, &card)?,
             key: read_key(&key_file(args)).map_err(Failure::Failed)?,
             current_password: args.password_file.as_deref().map(password).transpose()?,
-            path: args.directory.clone(),
+            path: args.directory().into(),
         })
     }
 
     /// Returns the cluster through whose Raft port the request is sent.
     pub fn cluster(&self, args: &ApplianceArgs) -> Result<&ClusterConfig, String> {
         let clusters = &self.config.clusters;
-        let is_repair = matches!(args.action, Action::Adopt | Action::Reset);
+        let is_repair = matches!(args.action, Action::Adopt { .. } | Action::Reset { .. });
         let found = match &args.cluster {
             Some(name) => clusters.iter().find(|it| it.name == *name),
             None => clusters
@@ -140,7 +138,7 @@ impl Directory {
                 ));
             } else if name != APPLIANCE_KEY_FILE {
                 files.push((name.into(), contents));
-            } else if ApplianceKey::parse(&String::from_utf8_lossy(&contents)).as_ref()
+            } else if ApplianceKey::parse(&decode_lossy(&contents)).as_ref()
                 != Some(self.key.appliance_key())
             {
                 return refuse(
@@ -158,21 +156,18 @@ fn keys_of(password: Option<&Secret>) -> Vec<Arc<Key>> {
 }
 
 fn key_file(args: &ApplianceArgs) -> PathBuf {
-    let beside = || match (args.directory.parent(), args.directory.file_name()) {
+    let beside = || match (args.directory().parent(), args.directory().file_name()) {
         (Some(parent), Some(_)) => parent.join(OPERATOR_KEY_FILE),
-        _ => args.directory.join("..").join(OPERATOR_KEY_FILE),
+        _ => args.directory().join("..").join(OPERATOR_KEY_FILE),
     };
     args.key_file.clone().unwrap_or_else(beside)
 }
 
 fn read_key(file: &Path) -> Result<OperatorKey, String> {
-    if !cfg!(feature = "tls") {
-        return Err(NEEDS_TLS.into());
-    }
     let remedy =
         "name the operator's key with --key, or see pg-witness help appliance-updates/keys";
     let text = read(file).map_err(|error| format!("{error}; {remedy}"))?;
-    OperatorKey::parse(&String::from_utf8_lossy(&text))
+    OperatorKey::parse(&decode_lossy(&text))
         .ok_or_else(|| format!("{}: not an operator's key; {remedy}", file.display()))
 }
 
@@ -194,8 +189,8 @@ pub(in crate::cli) fn new_key() -> Option<OperatorKey> {
 /// Writes a new pair of keys. The operator's key is never overwritten. The appliance's is derived
 /// from it, so replacing that one loses nothing.
 pub(super) fn create_keys(args: &ApplianceArgs) -> Result<String, String> {
-    let key = new_key().ok_or(NEEDS_TLS)?;
-    let (own, card) = (key_file(args), args.directory.join(APPLIANCE_KEY_FILE));
+    let key = new_key().ok_or("cannot create a key")?;
+    let (own, card) = (key_file(args), args.directory().join(APPLIANCE_KEY_FILE));
     let failed = |file: &Path, error| format!("cannot create {}: {error}", file.display());
     write_private(&own, &key.text()).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => format!(
@@ -212,7 +207,7 @@ pub(super) fn create_keys(args: &ApplianceArgs) -> Result<String, String> {
     Ok(format!(
         "Copy all files of {} to the card's partition PGWITNESS; with only the key, the appliance would discard \
          the configuration that it has received. Keep {} secret, and off the card.",
-        args.directory.display(),
+        args.directory().display(),
         own.display()
     ))
 }

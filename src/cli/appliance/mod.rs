@@ -6,7 +6,7 @@
 //! * `quorum`: the check of each cluster before the reboot;
 //! * `trial`: the confirmation of a new configuration after the reboot.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pysyncobj::address::Address;
@@ -14,11 +14,8 @@ use pysyncobj::utility::StatusReply;
 
 use self::directory::Directory;
 use self::exchange::Exchange;
-use super::arguments::Arguments;
-use super::failure::{Failure, UsageError};
-use super::options::{
-    ACCEPT_LOSS, ADDRESS, APPLIANCE_CLUSTER, CONFIRM_WITHIN, FORCE, OPERATOR_KEY, PASSWORD_FILE,
-};
+use super::failure::Failure;
+use super::options::AcceptLoss;
 use super::output::{complain, print};
 use super::raft;
 use super::upload::Port;
@@ -31,77 +28,64 @@ mod exchange;
 mod quorum;
 mod trial;
 
-const USAGE: &str = "usage: pg-witness appliance configure|adopt|reset|new-key DIRECTORY";
-
-/// The default, minimum and maximum of `--confirm-within`, in seconds.
-const TRIAL_S: (u64, u64, u64) = (180, 10, 3600);
-
-/// The arguments of the command.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ApplianceArgs {
+#[derive(Debug, clap::Args)]
+pub(super) struct ApplianceArgs {
+    #[command(subcommand)]
     action: Action,
-    directory: PathBuf,
+    /// Read the operator's key from FILE. The default is operator.key beside DIRECTORY.
+    #[arg(long = "key", global = true, value_name = "FILE")]
     key_file: Option<PathBuf>,
+    /// Reach the appliance at this Raft address instead of the self_addr in DIRECTORY.
+    #[arg(long, global = true, value_name = "HOST:PORT", value_parser = raft::address)]
     address: Option<Address>,
-    cluster: Option<String>,
+    /// Read the appliance's current Raft password from FILE, if DIRECTORY has a new one.
+    #[arg(long, global = true, value_name = "FILE")]
     password_file: Option<PathBuf>,
+    /// Use this cluster, if the appliance serves several.
+    #[arg(long, global = true, value_name = "NAME")]
+    cluster: Option<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, clap::Subcommand)]
 enum Action {
+    /// Replace its configuration with the files in DIRECTORY, your copy of its pg-witness.json, certificates and
+    /// hosts file.
     Configure {
-        trial_time: Duration,
+        directory: PathBuf,
+        /// Roll back unless the appliance is reached this soon after its reboot.
+        #[arg(long, value_name = "SECONDS", default_value_t = 180, value_parser = clap::value_parser!(u64).range(10..=3600))]
+        confirm_within: u64,
+        /// Configure the appliance even if the cluster, or the appliance alone, then has no quorum.
+        #[arg(long = "force")]
         is_forced: bool,
     },
-    Adopt,
-    Reset,
-    NewKey,
+    /// Run adopt on it.
+    Adopt {
+        directory: PathBuf,
+        #[command(flatten)]
+        consent: AcceptLoss,
+    },
+    /// Run reset on it.
+    Reset { directory: PathBuf },
+    /// Create the keys that authorize these commands.
+    NewKey { directory: PathBuf },
 }
 
-pub(super) fn parse(arguments: &mut Arguments) -> Result<ApplianceArgs, UsageError> {
-    let (Some(action), Some(directory)) = (arguments.word(), arguments.word()) else {
-        return Err(UsageError::new(USAGE));
-    };
-    let action = match action.to_str() {
-        Some("configure") => Action::Configure {
-            trial_time: trial_time(arguments)?,
-            is_forced: arguments.has(FORCE),
-        },
-        Some("adopt") if arguments.has(ACCEPT_LOSS) => Action::Adopt,
-        Some("adopt") => {
-            let why = "adopt discards DCS writes that the surviving server never received; confirm \
-                 with --accept-loss";
-            return Err(UsageError::new(why));
-        }
-        Some("reset") => Action::Reset,
-        Some("new-key") => Action::NewKey,
-        _ => return Err(UsageError::new(USAGE)),
-    };
-    let address = arguments.value(ADDRESS);
-    Ok(ApplianceArgs {
-        action,
-        directory: directory.into(),
-        key_file: arguments.value(OPERATOR_KEY).map(Into::into),
-        address: address.map(|it| raft::address(&it)).transpose()?,
-        cluster: arguments.text(APPLIANCE_CLUSTER)?,
-        password_file: arguments.value(PASSWORD_FILE).map(Into::into),
-    })
-}
-
-fn trial_time(arguments: &Arguments) -> Result<Duration, UsageError> {
-    let (default, least, most) = TRIAL_S;
-    let given = arguments.text(CONFIRM_WITHIN)?;
-    let seconds = given.map_or(Some(default), |it| it.parse().ok());
-    let seconds = seconds.filter(|it| (least..=most).contains(it));
-    seconds.map(Duration::from_secs).ok_or_else(|| {
-        UsageError::new(format!(
-            "--confirm-within: must be from {least} to {most} seconds"
-        ))
-    })
+impl ApplianceArgs {
+    fn directory(&self) -> &Path {
+        let (Action::Configure { directory, .. }
+        | Action::Adopt { directory, .. }
+        | Action::Reset { directory }
+        | Action::NewKey { directory }) = &self.action;
+        directory
+    }
 }
 
 pub(super) fn main(args: &ApplianceArgs, env: &Env) -> Result<(), Failure> {
-    let sentence = if args.action == Action::NewKey {
+    if let Action::Adopt { consent, .. } = &args.action {
+        consent.require_for_adopt()?;
+    }
+    let sentence = if matches!(args.action, Action::NewKey { .. }) {
         directory::create_keys(args)
     } else {
         let directory = Directory::read(args, env)?;
@@ -122,9 +106,11 @@ async fn send(args: &ApplianceArgs, directory: &Directory) -> Result<String, Str
     let name = cluster.name.clone();
     match args.action {
         Action::Configure {
-            trial_time,
+            confirm_within,
             is_forced,
+            ..
         } => {
+            let trial_time = Duration::from_secs(confirm_within);
             if !is_forced {
                 let others = directory.other_ports(cluster, &port.address);
                 quorum::check_reboot((&port.address, &status), others).await?;
@@ -144,7 +130,7 @@ async fn send(args: &ApplianceArgs, directory: &Directory) -> Result<String, Str
             };
             trial.confirm(&exchange).await
         }
-        Action::Adopt => exchange.send(&port, Operation::Adopt(name)).await,
+        Action::Adopt { .. } => exchange.send(&port, Operation::Adopt(name)).await,
         _ => {
             let receipt = exchange.send(&port, Operation::Reset(name)).await?;
             if let Some(harm) = harm_of_reset(&status, &port).await {

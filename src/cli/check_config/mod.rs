@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
 
-use super::commands;
+use super::failure;
 use super::output::print;
 use crate::appliance::host;
 use crate::config::{
@@ -38,7 +38,7 @@ pub fn patroni_file(source: &ConfigSource) -> Option<ExitCode> {
         print("\nok\n");
         return Some(ExitCode::SUCCESS);
     }
-    Some(commands::EXIT_FAILED.into())
+    Some(failure::EXIT_FAILED.into())
 }
 
 /// Loads the configuration.
@@ -78,7 +78,7 @@ pub fn main(config: &Config, is_online: bool) -> ExitCode {
     if is_good {
         ExitCode::SUCCESS
     } else {
-        commands::EXIT_FAILED.into()
+        failure::EXIT_FAILED.into()
     }
 }
 
@@ -104,9 +104,6 @@ fn write(config: &Config, text: &mut String) -> std::fmt::Result {
     match &config.http {
         Some(http) => writeln!(text, "http: {}{}", http.listen, access(http))?,
         None => writeln!(text, "http: off")?,
-    }
-    if let Some(former) = config.http.as_ref().and_then(HttpConfig::former) {
-        writeln!(text, "http, if the port is free: {former}")?;
     }
     write_probe(&config.probe, text)?;
     write_notify(&config.notify, text)?;

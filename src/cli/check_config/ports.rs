@@ -9,7 +9,7 @@ use pysyncobj::address::Address;
 use pysyncobj::utility::{PG_WITNESS, StatusReply, UtilityRequest};
 
 use super::check::{ANSWER_TIME, CheckResult};
-use crate::api::etcd3::response::{MEMBER_HEADER, VERSION};
+use crate::api::etcd3::response::MEMBER_HEADER;
 use crate::api::http::client::{PagePlace, local_host, own_endpoint};
 use crate::api::http::request::{INTENDED_MAX, encoded};
 use crate::api::http::server::try_listen;
@@ -126,11 +126,7 @@ fn no_tls(what: &str, bind: &Bind, error: &io::Error) -> CheckResult {
 
 /// Returns `true` if the store of the member `self_addr` sent this response to `/version`.
 fn is_store_of(response: &ClientResponse, self_addr: &Address) -> bool {
-    match response.header(MEMBER_HEADER) {
-        Some(member) => member == self_addr.as_str(),
-        // An earlier release is still running. It differs from etcd 3.5.0 by the missing date.
-        None => response.body == VERSION.as_bytes() && response.header("Date").is_none(),
-    }
+    response.header(MEMBER_HEADER) == Some(self_addr.as_str())
 }
 
 /// Tests the port of the status page, which serves `clusters`.
@@ -187,28 +183,4 @@ fn unusable(what: &str, bind: &Bind, error: &io::Error) -> CheckResult {
         _ => error.to_string(),
     };
     CheckResult::bad(format!("{what} {bind}: {remedy}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_store_is_distinguished_from_etcd_and_from_another_member() {
-        let self_addr: Address = "10.0.1.1:2222".parse().unwrap();
-        for (header, body, expected) in [
-            (Some((MEMBER_HEADER, "10.0.1.1:2222")), VERSION, true),
-            (Some((MEMBER_HEADER, "10.0.1.1:2223")), VERSION, false),
-            (None, VERSION, true),
-            (Some(("Date", "Mon, 05 Jan 2026")), VERSION, false),
-            (None, "hello", false),
-        ] {
-            let response = ClientResponse {
-                headers: Vec::from_iter(header.map(|(name, value)| (name.into(), value.into()))),
-                body: body.into(),
-                ..ClientResponse::default()
-            };
-            assert_eq!(is_store_of(&response, &self_addr), expected, "{response:?}");
-        }
-    }
 }

@@ -12,12 +12,10 @@ use sha2::{Digest as _, Sha256};
 use self::host::Server;
 use self::progress::{Member, Progress, STAGES, Stage};
 use self::settings::{BOTH, CURRENT, NEXT, REPLICATION, Verification};
-use super::arguments::Arguments;
-use super::failure::{Failure, UsageError};
+use super::failure::Failure;
 use super::new_cluster::existing::{hba, member};
 use super::new_cluster::key_pair;
 use super::new_cluster::tls::{ISSUER_FILE, OwnCertificate, PATRONI_DIRECTORY};
-use super::options::PROXIES_READY;
 use super::output::print;
 use crate::config::{CONFIG_DIRECTORY, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Document};
 use crate::net::tls::{Issuer, KeyPairFiles, TlsServer, TlsServerFiles};
@@ -33,31 +31,28 @@ mod tests;
 
 const PG_HBA: &str = "postgresql.pg_hba";
 
-/// The subcommands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum KeyArgs {
-    /// Write the next key pair.
+#[derive(Debug, clap::Args)]
+pub(super) struct KeyArgs {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Write a new pair to /etc/patroni/next.crt and next.key.
     Create,
-    /// Adopt the next key pair.
+    /// Adopt that pair, as far as the other members permit.
     Install {
-        /// `true` if the REST API may change to HTTPS.
-        are_proxies_ready: bool,
+        /// Confirm that every HAProxy and keepalived can check the REST API over HTTPS.
+        #[arg(long)]
+        proxies_ready: bool,
     },
 }
 
-pub(super) fn parse(arguments: &mut Arguments) -> Result<KeyArgs, UsageError> {
-    let are_proxies_ready = arguments.has(PROXIES_READY);
-    match arguments.subcommand()? {
-        "install" => Ok(KeyArgs::Install { are_proxies_ready }),
-        _ if are_proxies_ready => Err(UsageError::new("--proxies-ready belongs to install")),
-        _ => Ok(KeyArgs::Create),
-    }
-}
-
-pub(super) fn main(args: KeyArgs) -> Result<(), Failure> {
-    let result = Server::open().and_then(|server| match args {
-        KeyArgs::Create => create(&server),
-        KeyArgs::Install { are_proxies_ready } => install(server, are_proxies_ready),
+pub(super) fn main(args: &KeyArgs) -> Result<(), Failure> {
+    let result = Server::open().and_then(|server| match args.action {
+        Action::Create => create(&server),
+        Action::Install { proxies_ready } => install(server, proxies_ready),
     });
     result.map_err(|why| Failure::Failed(Vec::from_iter(why.lines().map(escaped)).join("\n")))
 }

@@ -2,19 +2,19 @@
 //!
 //! Each command commits a log entry, so it never shows the stale state of a partitioned member.
 
-use std::ffi::OsString;
-
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand};
 use pysyncobj::address::Address;
 use pysyncobj::{Value, command};
 
 use self::show::{ShownKey, ShownKeys};
-use super::arguments::Arguments;
 use super::configured::{cluster_named, usable};
 use super::failure::{Failure, UsageError};
 use super::group::Group;
+use super::options::JsonOption;
 use super::output::{complain, print};
 use super::password::PasswordSource;
-use super::{options, raft};
+use super::raft;
 use crate::config::{self, Env, shown};
 use crate::kv::Store;
 use crate::reactor;
@@ -24,66 +24,71 @@ mod show;
 #[cfg(test)]
 mod tests;
 
-/// The arguments of `dcs`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DcsArgs {
+#[derive(Debug, Args)]
+pub(super) struct DcsArgs {
+    #[command(subcommand)]
     action: Action,
-    /// The key, or the prefix of the keys, as the operator wrote it.
-    key: String,
+    #[command(flatten)]
+    json: JsonOption,
+    /// Confirm the deletion of leader, sync, or a key below /pg-witness.
+    #[arg(long, global = true)]
+    force: bool,
+    /// Succeed without output if KEY does not exist.
+    #[arg(long, global = true)]
     if_exists: bool,
+    /// Use this cluster, if the configuration has several.
+    #[arg(long, global = true, value_name = "NAME")]
     cluster: Option<String>,
+    /// Contact the member at this Raft address instead of the configured members.
+    #[arg(long, global = true, value_name = "HOST:PORT", value_parser = raft::address)]
     address: Option<Address>,
-    json: bool,
+    #[command(flatten)]
     password: PasswordSource,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Subcommand)]
 enum Action {
-    List,
-    Get,
-    Delete,
+    /// List all keys, or those that begin with PREFIX.
+    List { prefix: Option<String> },
+    /// Print the value of KEY.
+    Get {
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        key: String,
+    },
+    /// Delete KEY, and print its last value.
+    Delete {
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        key: String,
+    },
 }
 
-/// Parses `dcs list [PREFIX]`, `dcs get KEY` and `dcs delete KEY`.
-pub(super) fn parse(arguments: &mut Arguments) -> Result<DcsArgs, UsageError> {
-    let word = arguments.subcommand()?;
-    let action = match word {
-        "list" => Action::List,
-        "get" => Action::Get,
-        _ => Action::Delete,
-    };
-    let key = arguments.word().map(OsString::into_string).transpose();
-    let key = key.map_err(|_| UsageError::new("the key is not UTF-8"))?;
-    let key = key.unwrap_or_default();
-    if key.is_empty() && action != Action::List {
-        return Err(UsageError::new(format!("missing key: dcs {word} KEY")));
+impl DcsArgs {
+    /// Returns the key, or the prefix of the keys, as the operator wrote it.
+    fn key(&self) -> &str {
+        match &self.action {
+            Action::List { prefix } => prefix.as_deref().unwrap_or_default(),
+            Action::Get { key } | Action::Delete { key } => key,
+        }
     }
-    if action == Action::Delete
-        && !arguments.has(options::FORCE_DELETE)
-        && let Some(danger) = names::danger(&key)
-    {
-        return Err(UsageError::new(format!(
-            "{danger}. To delete it anyway, add --force"
-        )));
+
+    fn check(&self) -> Result<(), UsageError> {
+        let is_guarded = matches!(self.action, Action::Delete { .. }) && !self.force;
+        match names::danger(self.key()).filter(|_| is_guarded) {
+            Some(danger) => Err(UsageError::new(format!(
+                "{danger}. To delete it anyway, add --force"
+            ))),
+            None => Ok(()),
+        }
     }
-    let address = arguments.value(options::DCS_ADDRESS);
-    Ok(DcsArgs {
-        action,
-        key,
-        if_exists: arguments.has(options::IF_EXISTS),
-        cluster: arguments.text(options::DCS_CLUSTER)?,
-        address: address.map(|it| raft::address(&it)).transpose()?,
-        json: arguments.wants_json()?,
-        password: PasswordSource::of(arguments)?,
-    })
 }
 
 pub(super) fn main(args: &DcsArgs, env: &Env) -> Result<(), Failure> {
+    args.check()?;
     let result = run(args, env);
     match &result {
-        Ok(keys) if args.json => print(&keys.json()),
+        Ok(keys) if args.json.is_set() => print(&keys.json()),
         Ok(keys) => print(&keys.text()),
-        Err(failure) if args.json => print(&show::failure_json(&failure.to_string())),
+        Err(failure) if args.json.is_set() => print(&show::failure_json(&failure.to_string())),
         Err(_) => {}
     }
     result.map(drop)
@@ -129,8 +134,8 @@ async fn carry_out(
 ) -> Result<ShownKeys, String> {
     let (leader, store) = read(group, nodes).await?;
     let stored = store.iter().filter_map(|(key, _)| key.as_str());
-    let key = names::resolve(&args.key, stored, scope)?;
-    if args.action == Action::List {
+    let key = names::resolve(args.key(), stored, scope)?;
+    if matches!(args.action, Action::List { .. }) {
         return Ok(ShownKeys::List(ShownKey::all_below(&store, &key)));
     }
     let missing = || {
@@ -140,7 +145,7 @@ async fn carry_out(
     let Some(found) = ShownKey::find(&store, &key) else {
         return missing();
     };
-    if args.action == Action::Get {
+    if matches!(args.action, Action::Get { .. }) {
         return Ok(ShownKeys::One(found));
     }
     // H1: without the condition, a key that has expired meanwhile would stop every PySyncObj node.

@@ -1,15 +1,13 @@
 //! Command lines, key names and output. `tests/e2e/raft/test_dcs_command.py` uses real nodes.
 
 use super::*;
-use crate::cli::{self, Invocation};
+use crate::cli::commands::Command;
 use crate::reactor::Instant;
 
-fn parsed(line: &str) -> Result<DcsArgs, String> {
-    let words = ["dcs"].into_iter().chain(line.split_whitespace());
-    match cli::parse(words.map(OsString::from), "pg-witness".as_ref()) {
-        Ok(Invocation::Dcs(args)) => Ok(args),
-        Ok(other) => Err(format!("{other:?}")),
-        Err(error) => Err(error.to_string()),
+fn parsed(line: &str) -> Result<(), String> {
+    match crate::cli::parse::parsed(&format!("dcs {line}"))? {
+        Command::Dcs(args) => args.check().map_err(|it| it.to_string()),
+        other => panic!("{other:?}"),
     }
 }
 
@@ -32,23 +30,6 @@ fn deleting_the_leader_or_sync_key_needs_force() {
         assert!(refusal.is_none_or(|why| why.contains("add --force")));
         assert!(parsed(&format!("delete {key} --force")).is_ok());
         assert!(parsed(&format!("get {key}")).is_ok());
-    }
-}
-
-#[test]
-fn incomplete_command_lines_are_refused() {
-    for (line, error) in [
-        ("", "missing subcommand: list, get, delete"),
-        (
-            "delte x",
-            "unknown subcommand \"delte\"; did you mean delete?",
-        ),
-        ("get", "missing key: dcs get KEY"),
-        ("delete a b", "unexpected argument \"b\""),
-        ("list --address a", "a: an address must be host:port"),
-    ] {
-        let found = parsed(line).unwrap_err();
-        assert!(found.starts_with(error), "{found}");
     }
 }
 

@@ -1,19 +1,16 @@
 //! Decides what the words after `help` mean: a page, a section, a command or a search.
 
-use crate::cli::commands::{self, CliCommand};
+use crate::cli::commands;
 use crate::cli::failure::UsageError;
-use crate::cli::{aliases, manual};
+use crate::cli::manual;
 use crate::config::{nearest, shown};
 
 /// The subject of a help text.
-#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HelpTopic {
-    /// The program under its own name.
+    /// The list of the commands and pages.
     Overview,
-    /// The program under the controller's name.
-    Controller,
     /// One command.
-    Command(&'static CliCommand),
+    Command(&'static clap::Command),
     /// A page or a section of the manual.
     Manual(&'static manual::Topic),
     /// The sections that match this query.
@@ -33,7 +30,7 @@ pub fn lookup(words: &[String]) -> Result<HelpTopic, UsageError> {
     if let Some(topic) = manual::find(&name) {
         return Ok(HelpTopic::Manual(topic));
     }
-    if let Some(command) = aliases::meant(&name).ok().and_then(commands::find) {
+    if let Some(command) = commands::find(&name) {
         return Ok(HelpTopic::Command(command));
     }
     if let Some(matches) = manual::search(&query) {

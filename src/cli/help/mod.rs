@@ -1,88 +1,96 @@
-//! The help, made from the table of commands ([`super::commands`]).
+//! The command `help`, the overview of all commands, and the completions.
 
 pub(super) mod lookup;
 
-use self::lookup::HelpTopic;
-use super::commands::{self, CliCommand, EXIT_CONFIG, EXIT_FAILED, EXIT_USAGE};
-use super::options::{CommandOption, HELP, VERSION};
+use self::lookup::{HelpTopic, lookup};
+use super::commands::{self, Shell};
+use super::failure::Failure;
+use super::new_cluster::args::OS_NAMES;
 use super::plain_text::{self, wrapped};
 use super::{manual, output, pager};
-
-/// The exit codes that every command has.
-const EXIT_CODES: [(u8, &str); 4] = [
-    (0, "done"),
-    (EXIT_FAILED, "failed"),
-    (EXIT_USAGE, "invalid command line"),
-    (EXIT_CONFIG, "invalid configuration"),
-];
 
 /// What stands before a line of a list.
 const INDENT: &str = "    ";
 
-/// The line of `--version`.
-pub fn version(as_controller: bool) -> String {
-    let version = env!("CARGO_PKG_VERSION");
-    if as_controller {
-        format!("patroni_raft_controller (pg-witness {version})\n")
-    } else {
-        format!("pg-witness {version}\n")
+/// Prints the help that `words` name. On a terminal, the manual is shown in a pager.
+pub(super) fn show(words: &[String]) -> Result<(), Failure> {
+    match lookup(words)? {
+        topic @ (HelpTopic::Manual(_) | HelpTopic::Search(..)) => pager::show(&text(&topic)),
+        topic => output::print(&text(&topic)),
     }
-}
-
-/// Prints the help. On a terminal, the manual is shown in a pager.
-pub fn show(topic: &HelpTopic) {
-    match topic {
-        HelpTopic::Manual(_) | HelpTopic::Search(..) => pager::show(&text(topic)),
-        _ => output::print(&text(topic)),
-    }
+    Ok(())
 }
 
 /// Returns the help as plain text.
-pub fn text(topic: &HelpTopic) -> String {
+pub(super) fn text(topic: &HelpTopic) -> String {
     match topic {
         HelpTopic::Overview => overview(),
-        HelpTopic::Controller => CONTROLLER.into(),
         HelpTopic::Command(it) => command(it),
         HelpTopic::Manual(it) => manual_topic(it),
         HelpTopic::Search(query, matches) => search_result(query, matches),
     }
 }
 
-/// The help of the program: its commands.
-pub fn overview() -> String {
-    let width = commands::all().map(|it| it.name.len()).max().unwrap_or(0);
-    let groups = commands::GROUPS.map(|(task, commands)| {
-        let rows = commands
-            .iter()
-            .map(|it| (format!("{:width$}", it.name), it.summary.into()));
-        format!("\ncommands {task}:\n{}", list(rows.collect()))
-    });
-    let options = [HELP, VERSION].iter().map(|o| (name(o), o.summary.into()));
+/// Returns a completion script. It also offers the usual words for two arguments that accept others too.
+pub(super) fn completions(shell: Shell) -> String {
+    use clap_complete::{Generator, generate, shells};
+    fn script(generator: impl Generator) -> String {
+        let topics = [commands::names(), manual::names()].concat();
+        let mut definition = commands::definition()
+            .mut_subcommand("help", |it| {
+                it.mut_arg("words", |it| it.value_parser(topics))
+            })
+            .mut_subcommand("new-cluster", |it| {
+                it.mut_arg("os", |it| it.value_parser(OS_NAMES))
+            });
+        let mut script = Vec::new();
+        generate(generator, &mut definition, "pg-witness", &mut script);
+        String::from_utf8_lossy(&script).into()
+    }
+    match shell {
+        // clap_complete 4.6 spells a program's hyphen in two ways, so that no command would be completed.
+        Shell::Bash => script(shells::Bash).replace("pg__subcmd__witness", "pg__witness"),
+        Shell::Zsh => script(shells::Zsh),
+        Shell::Fish => script(shells::Fish),
+    }
+}
+
+/// Lists the commands by task, which clap cannot do, and the pages of the manual.
+fn overview() -> String {
+    let mut text = "pg-witness: the third vote of a two-node PostgreSQL cluster run by Patroni.\n\n\
+                    Usage: pg-witness [COMMAND] [OPTIONS] [ARGUMENTS]\n       pg-witness --version\n"
+        .to_owned();
+    let width = commands::all()
+        .map(|it| it.get_name().len())
+        .max()
+        .unwrap_or(0);
+    for command in commands::all() {
+        let (name, about) = (
+            command.get_name(),
+            command.get_about().cloned().unwrap_or_default(),
+        );
+        let group = commands::GROUPS.iter().find(|(first, _)| *first == name);
+        text.extend(group.map(|(_, task)| format!("\nCommands {task}:\n")));
+        text += &list(vec![(format!("{name:width$}"), about.to_string())]);
+    }
     let parts = manual::PARTS.map(|(part, pages)| {
         let names: Vec<_> = pages.iter().map(|page| page.name).collect();
         (format!("{part}:"), names.join(", "))
     });
-    [
-        "pg-witness: the third vote of a two-node PostgreSQL cluster run by Patroni.\n\n\
-         usage: pg-witness [COMMAND] [OPTIONS] [ARGUMENTS]\n",
-        &groups.concat(),
-        "\noptions:\n",
-        &list(options.collect()),
-        "\npages of the manual, for pg-witness help PAGE (any other word is searched for):\n",
-        &list(parts.into()),
-        EXAMPLES,
-        "\nexit codes:\n",
-        &exit_codes(commands::all().flat_map(|command| command.exit_codes)),
-    ]
-    .concat()
+    text + "\nPages of the manual, for pg-witness help PAGE (any other word is searched for):\n"
+        + &list(parts.into())
+        + EXAMPLES
 }
 
 const EXAMPLES: &str = "
-examples:
+Examples:
     pg-witness new-cluster orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9
     pg-witness status
     pg-witness help getting-started
     pg-witness help haproxy
+
+The exit status is 0 on success, 1 on failure, 2 for an invalid command line,
+and 78 for an invalid configuration.
 ";
 
 /// Returns a section, or a page after the help of any command with the same name.
@@ -111,66 +119,8 @@ fn search_result(query: &str, matches: &manual::Matches) -> String {
     text
 }
 
-/// The help of one command.
-pub fn command(command: &CliCommand) -> String {
-    let name = command.name;
-    let mut text = String::new();
-    for (index, (words, _)) in command.forms.iter().enumerate() {
-        let before = if index == 0 { "usage:" } else { "      " };
-        let options = if command.options.is_empty() {
-            ""
-        } else {
-            "[OPTIONS]"
-        };
-        // An option after `--` would be passed to the operator's command.
-        let (words, rest) = words.split_at(words.find("[-- ").unwrap_or(words.len()));
-        let parts = [name, words.trim_end(), options, rest]
-            .into_iter()
-            .filter(|it| !it.is_empty());
-        text += &format!("{before} pg-witness {}\n", Vec::from_iter(parts).join(" "));
-    }
-    text += &format!("\n{}\n", command.summary);
-    if command.forms.len() > 1 {
-        let forms = command.forms.iter();
-        let forms = forms.map(|(words, does)| ((*words).into(), (*does).into()));
-        text += &format!("\n{}", list(forms.collect()));
-    }
-    for paragraph in command.details {
-        text.push('\n');
-        match paragraph.starts_with(INDENT) {
-            true => text += &format!("{paragraph}\n"),
-            false => text += &wrapped(paragraph, ""),
-        }
-    }
-    let options = command.options.iter().chain([&HELP]);
-    let options = options.map(|option| (self::name(option), option.summary.into()));
-    text += &format!("\noptions:\n{}", list(options.collect()));
-    text += &format!("\nexit codes:\n{}", exit_codes(command.exit_codes.iter()));
-    text
-}
-
-fn exit_codes<'a>(more: impl Iterator<Item = &'a (u8, &'static str)>) -> String {
-    let mut codes: Vec<(u8, &str)> = EXIT_CODES.to_vec();
-    codes.extend(more);
-    codes.sort_by_key(|(code, _)| *code);
-    let codes = codes.iter();
-    list(
-        codes
-            .map(|(c, why)| (c.to_string(), (*why).into()))
-            .collect(),
-    )
-}
-
-/// An option as the help lists it: `-c, --config FILE`.
-pub fn name(option: &CommandOption) -> String {
-    let letter = option.letter.map(|letter| format!("-{letter}, "));
-    let value = option.value.map(|value| format!(" {}", value.shown()));
-    [
-        &letter.unwrap_or_default(),
-        option.name,
-        &value.unwrap_or_default(),
-    ]
-    .concat()
+fn command(command: &clap::Command) -> String {
+    command.clone().render_help().to_string()
 }
 
 /// Terms with what is said of each, in two columns.
@@ -189,21 +139,3 @@ fn list(items: Vec<(String, String)>) -> String {
     }
     text
 }
-
-/// The help under the name of Patroni's controller.
-pub const CONTROLLER: &str = "\
-usage: patroni_raft_controller [-h] [--version] [configfile]
-
-pg-witness in place of Patroni's controller: the third vote of a cluster.
-
-    configfile   Patroni's YAML, or a directory of such files. The default is
-                 PATRONI_CONFIGURATION, or else PATRONI_RAFT_*.
-    -h, --help   Print this help.
-    --version    Print the version.
-
-exit codes:
-    0   done, or ended by a signal
-    1   failed
-    2   the command line is wrong
-    78  the configuration is refused
-";

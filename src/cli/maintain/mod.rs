@@ -17,15 +17,14 @@ use self::record::Records;
 use self::rule::Step;
 use self::store::ClusterStore;
 use self::terminal::{InputRelay, complain, print};
-use super::arguments::Arguments;
-use super::commands::EXIT_NO;
 use super::configured::usable;
-use super::failure::{Failure, UsageError};
-use super::options;
+use super::failure::EXIT_NO;
+use super::failure::Failure;
+use super::options::{ConfigOption, seconds};
 use super::query::report::ClusterReport;
 use super::query::{self, QueryArgs};
 use crate::api::http::client::PagePlace;
-use crate::config::{ConfigSource, Env};
+use crate::config::Env;
 use crate::member::maintenance::runs::{CommandState, RunRecord, RunResult};
 use crate::reactor::Instant;
 
@@ -41,9 +40,6 @@ mod store;
 mod terminal;
 #[cfg(test)]
 mod tests;
-
-/// The default of `--wait`. It covers the update and the reboot of both other hosts.
-const WAIT_TIME: Duration = Duration::from_secs(3600);
 
 /// The time for which the primary's host lets a waiting standby go first, which saves a switchover.
 const PRECEDENCE_TIME: Duration = Duration::from_secs(3);
@@ -62,35 +58,24 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which the reason for a wait is printed.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The arguments of `maintain`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MaintainArgs {
+#[derive(Debug, clap::Args)]
+pub(super) struct MaintainArgs {
+    /// The command that updates this host.
     command: Vec<OsString>,
-    /// The shell command of `--unless`.
-    check: Option<OsString>,
+    /// Reboot if COMMAND has succeeded.
+    #[arg(long = "reboot", conflicts_with = "keeps_patroni")]
     reboots: bool,
+    /// First run the shell command CHECK. Do nothing if it succeeds, and this host's last run has succeeded.
+    #[arg(long = "unless")]
+    check: Option<OsString>,
+    /// Leave Patroni running, for a command that restarts only pg-witness.
+    #[arg(long = "keep-patroni")]
     keeps_patroni: bool,
+    /// Give up if the cluster cannot spare this host within SECONDS.
+    #[arg(long, value_name = "SECONDS", default_value = "3600", value_parser = seconds)]
     wait: Duration,
-    config: ConfigSource,
-}
-
-pub(super) fn parse(arguments: &mut Arguments) -> Result<MaintainArgs, UsageError> {
-    let args = MaintainArgs {
-        command: std::iter::from_fn(|| arguments.word()).collect(),
-        check: arguments.value(options::UNLESS),
-        reboots: arguments.has(options::REBOOT),
-        keeps_patroni: arguments.has(options::KEEP_PATRONI),
-        wait: arguments
-            .seconds(options::MAINTAIN_WAIT)?
-            .unwrap_or(WAIT_TIME),
-        config: arguments.config(),
-    };
-    if args.reboots && args.keeps_patroni {
-        return Err(UsageError::new(
-            "a reboot stops Patroni; remove --keep-patroni",
-        ));
-    }
-    Ok(args)
+    #[command(flatten)]
+    config: ConfigOption,
 }
 
 impl MaintainArgs {
@@ -104,11 +89,11 @@ pub(super) fn main(args: &MaintainArgs, env: &Env) -> Result<ExitCode, Failure> 
     if let Some(name) = args.command.first() {
         host::require_command(name).map_err(Failure::Failed)?;
     }
-    let config = usable(&args.config, env)?;
+    let config = usable(&args.config.source(), env)?;
     let mut host = LocalHost::open(&config).map_err(Failure::Failed)?;
     let inspection = host.inspect(args, &config);
     let status = QueryArgs {
-        config: args.config.clone(),
+        config: args.config.source(),
         ..QueryArgs::default()
     };
     let stores = ClusterStore::all(config.clusters);

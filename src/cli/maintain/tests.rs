@@ -111,7 +111,7 @@ fn each_host_waits_only_for_its_own_obstacles() {
     for (row, (change, expected)) in cases.into_iter().enumerate() {
         let (clusters, mut recent, start) = (
             changed(change),
-            RecentStatuses::within(super::WAIT_TIME),
+            RecentStatuses::within(WAIT_TIME),
             Instant::now(),
         );
         for now in [start, start + Duration::from_secs(60)] {
@@ -130,7 +130,7 @@ fn each_host_waits_only_for_its_own_obstacles() {
 
 #[test]
 fn cluster_without_a_quorum_is_an_obstacle_until_that_has_lasted() {
-    let (mut recent, start) = (RecentStatuses::within(super::WAIT_TIME), Instant::now());
+    let (mut recent, start) = (RecentStatuses::within(WAIT_TIME), Instant::now());
     let statuses: [(u64, Change, bool); 6] = [
         (0, darken, false),
         (1, |_| (), true),
@@ -203,7 +203,7 @@ fn switchover_waits_for_any_slow_replay() {
                 position: Some(position),
             })
         };
-        let found = switchover_s(super::WAIT_TIME, lag, |_| Vec::new());
+        let found = switchover_s(WAIT_TIME, lag, |_| Vec::new());
         assert_eq!(found, expected, "{name}");
     }
 }
@@ -222,7 +222,7 @@ fn switchover_waits_only_while_a_backlog_shrinks() {
     for (name, bytes, expected) in cases {
         for backlog in [Backlog::Archive, Backlog::Consumer("cdc".into())] {
             let backlogs = |s| Vec::from_iter((bytes(s) > 0).then(|| (backlog.clone(), bytes(s))));
-            let found = switchover_s(super::WAIT_TIME, |_| None, backlogs);
+            let found = switchover_s(WAIT_TIME, |_| None, backlogs);
             assert_eq!(found, Some(expected), "{name}");
         }
     }
@@ -248,7 +248,7 @@ fn short_wait_shortens_the_observations() {
 fn host_is_back_when_it_serves_each_cluster_as_before() {
     let seconds_until_back = |before: Change, now: Change, server: Option<PatroniServer>| {
         let (before, now) = (changed(before), changed(now));
-        let (mut recent, start) = (RecentStatuses::within(super::WAIT_TIME), Instant::now());
+        let (mut recent, start) = (RecentStatuses::within(WAIT_TIME), Instant::now());
         (0..600).find(|second| {
             recent.observe(&now, start + Duration::from_secs(*second));
             rule::check_return(&before, &now, &now[0], &recent, server.as_ref()).is_ok()
@@ -283,3 +283,6 @@ fn server_under_another_configuration_is_noticed() {
         assert_eq!(found.is_some(), is_noticed, "{server:?}");
     }
 }
+
+/// The default of `--wait`.
+const WAIT_TIME: Duration = Duration::from_secs(3600);

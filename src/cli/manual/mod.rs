@@ -69,8 +69,7 @@ const REFERENCE: &[ManualPage] = pages![
     "security",
     "guarantees",
     "limits",
-    "internals",
-    "older-versions"
+    "internals"
 ];
 
 /// The parts of the manual, each with its pages in reading order.

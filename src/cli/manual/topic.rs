@@ -105,12 +105,7 @@ pub fn find(name: &str) -> Option<&'static Topic> {
     let (page, heading) = target.split_once(' ').unwrap_or((target, ""));
     let mut of_page = topics().filter(|it| it.page.name == page);
     if !anchor.is_empty() {
-        // A section that has moved keeps the name that has its former page.
-        let mut of_page = of_page.peekable();
-        of_page.peek()?;
-        return of_page
-            .find(|it| it.anchor == anchor)
-            .or_else(|| find(anchor));
+        return of_page.find(|it| it.anchor == anchor);
     }
     let named = of_page.find(|it| heading.is_empty() || it.heading == heading);
     if named.is_some() || commands::find(name).is_some() {
@@ -126,7 +121,6 @@ mod tests {
 
     #[test]
     fn alias_shows_its_page_or_section() {
-        assert_eq!(find("promises"), find("guarantees"));
         for line in ALIASES.lines() {
             let words: Vec<_> = line.splitn(3, ' ').collect();
             let topic = find(words[0]).expect(line);
@@ -148,22 +142,6 @@ mod tests {
                 "{link}"
             );
         }
-    }
-
-    /// Each line of the file has a page of a released version, and the anchors of its sections.
-    #[test]
-    fn every_released_name_still_opens() {
-        for line in include_str!("released_sections.txt").lines() {
-            let mut words = line.split(' ');
-            let page = words.next().unwrap();
-            for anchor in words.chain([""]) {
-                assert!(
-                    find(&format!("{page}/{anchor}")).is_some(),
-                    "{page}/{anchor}"
-                );
-            }
-        }
-        assert_eq!(find("no-such-page/haproxy"), None);
     }
 
     #[test]

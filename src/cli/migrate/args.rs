@@ -2,27 +2,38 @@
 
 use std::path::{Path, PathBuf};
 
+use clap::ArgAction;
+use clap::builder::{BoolValueParser, TypedValueParser as _};
+
 use super::plan::PatroniStore;
-use crate::cli::arguments::Arguments;
-use crate::cli::failure::UsageError;
-use crate::cli::options;
 use crate::config::DEFAULT_FILE;
 use crate::util::text::shell_word;
 
 /// The unit of Debian's clusters, whose names are those of their files.
 const UNIT_TEMPLATE: &str = "/usr/lib/systemd/system/patroni@.service";
 
-/// What is to be moved, and where to.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, clap::Args)]
 pub struct MigrateArgs {
-    /// The store to which Patroni is moved.
+    /// Switch from etcd3 back to raft.
+    #[arg(long = "back", action = ArgAction::SetTrue, value_parser = BoolValueParser::new().map(store))]
     pub(super) target: PatroniStore,
-    /// Whether to write the files.
+    /// Write the configuration files. Without this option nothing is changed.
+    #[arg(long = "write")]
     pub(super) writes: bool,
-    /// Patroni's file.
+    /// Patroni's configuration file or directory.
+    #[arg(value_name = "FILE")]
     pub(super) patroni: PathBuf,
     /// The configuration of pg-witness on this server.
+    #[arg(short, long, value_name = "FILE", default_value = DEFAULT_FILE)]
     pub(super) config: PathBuf,
+}
+
+fn store(is_back: bool) -> PatroniStore {
+    if is_back {
+        PatroniStore::Raft
+    } else {
+        PatroniStore::Etcd3
+    }
 }
 
 impl MigrateArgs {
@@ -42,27 +53,6 @@ fn unit(patroni: &Path, has_template: bool) -> String {
         true => shell_word(&format!("patroni@{name}")),
         false => "patroni".into(),
     }
-}
-
-/// Parses `migrate [--back] [--write] FILE`.
-pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<MigrateArgs, UsageError> {
-    let file = arguments.word();
-    let file = file.ok_or_else(|| {
-        UsageError::new(
-            "specify Patroni's configuration file: pg-witness migrate /etc/patroni/config.yml",
-        )
-    })?;
-    Ok(MigrateArgs {
-        target: match arguments.has(options::BACK) {
-            true => PatroniStore::Raft,
-            false => PatroniStore::Etcd3,
-        },
-        writes: arguments.has(options::WRITE),
-        patroni: file.into(),
-        config: arguments
-            .value(options::CONFIG)
-            .map_or_else(|| DEFAULT_FILE.into(), PathBuf::from),
-    })
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use self::plan::{LocalMember, MigrationStep, PatroniStore, Situation};
 use super::check_config::check::{ANSWER_TIME, CheckResult};
 use super::check_config::online;
 use super::check_config::ports;
-use super::commands;
+use super::failure;
 use super::failure::Failure;
 use super::output::print;
 use crate::api::http::client::PagePlace;
@@ -93,7 +93,7 @@ pub(super) fn main(order: &MigrateArgs, env: &Env) -> Result<ExitCode, Failure> 
     if next.is_some_and(|step| step <= MigrationStep::Write) {
         if findings.checks.iter().any(|check| !check.is_good) {
             print("\nNothing was changed. Repair what failed, and run this command again.\n");
-            return Ok(commands::EXIT_FAILED.into());
+            return Ok(failure::EXIT_FAILED.into());
         }
         print(&template::warning(
             order.target,

@@ -1,6 +1,7 @@
 //! The printed steps for a witness that is an appliance. Pure.
 
-use super::args::{NewCluster, NewHost};
+use super::args::NewCluster;
+use super::host::NewHost;
 use super::platform::StaticAddress;
 use super::ports::STATUS_PORT;
 use super::script::{self, IMAGE};
@@ -50,12 +51,9 @@ pub(super) fn text(cluster: &NewCluster, network: Option<&StaticAddress>) -> Str
     if cluster.tls {
         text += "The appliance needs an NTP server to verify certificates.\n";
     }
-    if cfg!(feature = "tls") {
-        text += &format!(
-            "Keep {directory} and {}/{OPERATOR_KEY_FILE}. To change the appliance later, edit that directory and\n\
+    text + &format!(
+        "Keep {directory} and {}/{OPERATOR_KEY_FILE}. To change the appliance later, edit that directory and\n\
              run pg-witness appliance configure {directory}\n",
-            cluster.directory()
-        );
-    }
-    text
+        cluster.directory()
+    )
 }

@@ -1,19 +1,15 @@
 //! The arguments of `pg-witness new-cluster`. Pure. An accepted value needs no escaping in a path,
 //! a shell, JSON or quoted YAML.
 
-use super::address::HostAddress;
 use super::existing::ExistingServer;
+use super::host::NewHost;
 use super::os::{Distribution, POSTGRESQL_VERSIONS};
 use super::platform::{Platform, StaticAddress};
 use super::ports::{POSTGRESQL_PORT, RAFT_PORT};
 use super::tls::{CLUSTER, ISSUER_FILE, OwnCertificate};
-use crate::cli::arguments::Arguments;
 use crate::cli::failure::UsageError;
-use crate::cli::options::{
-    CLIENTS, CommandOption, EXISTING, FAST_FAILOVER, NO_FAST_FAILOVER, NO_STALL_FAILOVER, OS,
-    POSTGRESQL, STALL_FAILOVER, STATIC_ADDRESS, TLS, WITNESS,
-};
 use crate::config::{Subnet, shown};
+use crate::net::tls::Issuer;
 
 /// Patroni names a replication slot after each server, and PostgreSQL limits that name.
 const NAME_BYTES_MAX: usize = 63;
@@ -51,20 +47,6 @@ pub struct NewCluster {
     pub(super) replaced: Option<NewHost>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct NewHost {
-    /// Patroni's `name`, and the name of the host's subdirectory.
-    pub(super) name: String,
-    pub(super) address: HostAddress,
-    pub(super) raft_port: u16,
-}
-
-impl NewHost {
-    pub(super) fn raft_address(&self) -> String {
-        format!("{}:{}", self.address, self.raft_port)
-    }
-}
-
 impl NewCluster {
     /// Makes `server` the first server. An early failover loses commits that do not wait for the
     /// standby, so a server with such commits gets fast failover and stall failover only on request.
@@ -85,6 +67,14 @@ impl NewCluster {
             postgresql: server.version,
             existing: Some(Box::new(server)),
             ..self
+        }
+    }
+
+    /// Returns the text of [`ISSUER_FILE`], if the servers need it.
+    pub(super) fn issuer_pem(&self) -> Option<&str> {
+        match &self.own_certificate {
+            Some(OwnCertificate::Verified(Issuer::Pem(text))) => Some(text),
+            _ => None,
         }
     }
 
@@ -173,88 +163,117 @@ impl NewCluster {
     }
 }
 
-/// Parses `new-cluster CLUSTER PG1=HOST PG2=HOST WITNESS=HOST` and its options.
-pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, UsageError> {
-    let words = std::iter::from_fn(|| arguments.word());
-    let words: Vec<String> = words.map(|word| word.to_string_lossy().into()).collect();
-    let [cluster, first, second, witness] = words.as_slice() else {
-        return Err(UsageError::new(
-            "specify the cluster name, two servers and the witness: pg-witness new-cluster orders \
-             pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9",
-        ));
-    };
-    let requested_os = arguments.text(OS)?.as_deref().map(system).transpose()?;
-    let os = requested_os.unwrap_or(Distribution::DEFAULT);
-    let version = arguments.text(POSTGRESQL)?;
-    let (name, servers) = (name(cluster)?, [host(first)?, host(second)?]);
-    let witness = witness_host(witness)?;
-    if arguments.has(EXISTING) && (arguments.has(OS) || version.is_some()) {
-        return Err(UsageError::new(
-            "--existing reads the operating system and the version from this server; remove --os and --postgresql",
-        ));
-    }
-    let version = version.as_deref().map(major_version).transpose()?;
-    let fast_failover = choice(arguments, FAST_FAILOVER, NO_FAST_FAILOVER)?;
-    let stall_failover = choice(arguments, STALL_FAILOVER, NO_STALL_FAILOVER)?;
-    let cluster = NewCluster {
-        name,
-        servers,
-        platform: PlatformOptions::parse(arguments)?.platform(&witness)?,
-        witness,
-        os,
-        postgresql: version.unwrap_or(os.postgresql),
-        requested: (requested_os, version),
-        keeps_pinned_patroni: false,
-        tls: arguments.has(TLS),
-        shared_keys: vec![CLUSTER.certificate, CLUSTER.key],
-        own_certificate: None,
-        fast_failover: fast_failover.unwrap_or(true),
-        stall_failover: stall_failover.unwrap_or(true),
-        requested_failover: [fast_failover, stall_failover],
-        clients: clients(arguments.text(CLIENTS)?.as_deref())?,
-        existing: None,
-        replaced: None,
-    };
-    cluster.check_hosts().map_err(UsageError::new)?;
-    if cluster.servers.iter().any(|it| it.name == "witness") {
-        return Err(refused(
-            "witness",
-            "list the two servers first, and the witness last",
-        ));
-    }
-    Ok(cluster)
+/// The usual values of `--os`.
+pub(in crate::cli) const OS_NAMES: [&str; 7] = [
+    "debian-12",
+    "debian-13",
+    "ubuntu-22.04",
+    "ubuntu-24.04",
+    "ubuntu-26.04",
+    "rhel-9",
+    "rhel-10",
+];
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct NewClusterArgs {
+    /// The name of the cluster.
+    #[arg(value_name = "CLUSTER", value_parser = name)]
+    name: String,
+    /// The first server.
+    #[arg(value_name = "PG1=HOST", value_parser = host)]
+    first: NewHost,
+    /// The second server.
+    #[arg(value_name = "PG2=HOST", value_parser = host)]
+    second: NewHost,
+    /// The witness.
+    #[arg(value_name = "WITNESS=HOST", value_parser = witness_host)]
+    third: NewHost,
+    /// Keep the database that runs on this host, which is the first server. The command only reads it, and takes
+    /// the system and the version from it. See pg-witness help existing-server.
+    #[arg(long, conflicts_with_all = ["os", "postgresql"])]
+    pub existing: bool,
+    /// Let applications in these networks log in with a password.
+    #[arg(long, value_name = "NETWORK,...", value_delimiter = ',', value_parser = network)]
+    clients: Vec<Subnet>,
+    /// Write for debian-12, ubuntu-22.04, rhel-9 or a later release. The default is the system of this host if it
+    /// is one of the servers, and otherwise debian-12.
+    #[arg(long, value_name = "SYSTEM", value_parser = system)]
+    os: Option<Distribution>,
+    /// Install this major version, from 14 to 19. The default depends on --os.
+    #[arg(long, value_name = "N", value_parser = major_version)]
+    postgresql: Option<u8>,
+    #[command(flatten)]
+    platform: PlatformOptions,
+    /// Give each host a certificate from a CA, and open the status pages with TLS.
+    #[arg(long)]
+    tls: bool,
+    /// Fail over without waiting for Patroni's ttl. This is the default, except for an existing server whose
+    /// synchronous_commit is off or local.
+    #[arg(long, conflicts_with = "no_fast_failover")]
+    fast_failover: bool,
+    /// Wait for Patroni's ttl, so that a short interruption of the primary causes no failover.
+    #[arg(long)]
+    no_fast_failover: bool,
+    /// Check that the primary commits, and fail over if it cannot for 10 s. This is the default, with the same
+    /// exception as for --fast-failover.
+    #[arg(long, conflicts_with = "no_stall_failover")]
+    stall_failover: bool,
+    /// Omit the write check, so that a freeze of the primary's storage causes no failover.
+    #[arg(long)]
+    no_stall_failover: bool,
 }
 
-/// Returns `None` if neither of two opposite flags is given.
-fn choice(
-    arguments: &Arguments,
-    on: CommandOption,
-    off: CommandOption,
-) -> Result<Option<bool>, UsageError> {
-    match (arguments.has(on), arguments.has(off)) {
-        (true, true) => Err(UsageError::new(format!(
-            "{} contradicts {}; remove one",
-            on.name, off.name
-        ))),
-        (false, false) => Ok(None),
-        (is_on, _) => Ok(Some(is_on)),
+impl NewClusterArgs {
+    pub(in crate::cli) fn cluster(self) -> Result<NewCluster, UsageError> {
+        let os = self.os.unwrap_or(Distribution::DEFAULT);
+        let choice = |is_on: bool, is_off: bool| (is_on || is_off).then_some(is_on);
+        let cluster = NewCluster {
+            name: self.name,
+            servers: [self.first, self.second],
+            platform: self.platform.platform(&self.third)?,
+            witness: self.third,
+            os,
+            postgresql: self.postgresql.unwrap_or(os.postgresql),
+            requested: (self.os, self.postgresql),
+            keeps_pinned_patroni: false,
+            tls: self.tls,
+            shared_keys: vec![CLUSTER.certificate, CLUSTER.key],
+            own_certificate: None,
+            fast_failover: !self.no_fast_failover,
+            stall_failover: !self.no_stall_failover,
+            requested_failover: [
+                choice(self.fast_failover, self.no_fast_failover),
+                choice(self.stall_failover, self.no_stall_failover),
+            ],
+            clients: self.clients,
+            existing: None,
+            replaced: None,
+        };
+        cluster.check_hosts().map_err(UsageError::new)?;
+        if cluster.servers.iter().any(|it| it.name == "witness") {
+            return Err(refused(
+                "witness",
+                "list the two servers first, and the witness last",
+            ));
+        }
+        Ok(cluster)
     }
 }
 
-/// The values of `--witness` and `--static-address`.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct PlatformOptions(Option<String>, Option<String>);
+#[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
+pub(super) struct PlatformOptions {
+    /// Print the steps for this kind of witness. The default is package.
+    #[arg(long, value_name = "KIND", value_parser = ["package", "appliance", "container"])]
+    witness: Option<String>,
+    /// Give the appliance this address instead of DHCP. Its DNS server is the gateway, unless a third address
+    /// follows. Implies --witness appliance.
+    #[arg(long, value_name = "IP/PREFIX,GATEWAY")]
+    static_address: Option<String>,
+}
 
 impl PlatformOptions {
-    pub(super) fn parse(arguments: &mut Arguments) -> Result<Self, UsageError> {
-        Ok(Self(
-            arguments.text(WITNESS)?,
-            arguments.text(STATIC_ADDRESS)?,
-        ))
-    }
-
     pub(super) fn platform(&self, witness: &NewHost) -> Result<Platform, UsageError> {
-        match (self.0.as_deref(), &self.1) {
+        match (self.witness.as_deref(), &self.static_address) {
             (None | Some("appliance"), Some(text)) => StaticAddress::parse(text, &witness.address)
                 .map(|it| Platform::Appliance(Some(it)))
                 .map_err(|why| refused(text, &why)),
@@ -331,13 +350,9 @@ pub(super) fn witness_host(word: &str) -> Result<NewHost, UsageError> {
     })
 }
 
-fn clients(list: Option<&str>) -> Result<Vec<Subnet>, UsageError> {
-    let parse = |word: &str| {
-        let why = |why| format!("this {why}; write networks such as 10.0.4.0/24,10.0.5.7");
-        word.parse().map_err(|it| refused(word, &why(it)))
-    };
-    let words = list.into_iter().flat_map(|it| it.split(','));
-    words.map(parse).collect()
+fn network(word: &str) -> Result<Subnet, UsageError> {
+    let why = |why| format!("this {why}; write networks such as 10.0.4.0/24,10.0.5.7");
+    word.parse().map_err(|it| refused(word, &why(it)))
 }
 
 /// Returns the reason why two hosts cannot be in one cluster.

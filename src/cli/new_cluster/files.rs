@@ -2,7 +2,8 @@
 
 use zeroize::Zeroizing;
 
-use super::args::{NewCluster, NewHost};
+use super::args::NewCluster;
+use super::host::NewHost;
 use super::key_pair::KeyPair;
 use super::platform::{Platform, StaticAddress};
 use super::ports::{REST_API_PORT, STATUS_PORT};

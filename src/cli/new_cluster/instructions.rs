@@ -1,6 +1,7 @@
 //! The commands that set up the hosts of a new cluster, as printed for the operator. Pure.
 
-use super::args::{NewCluster, NewHost};
+use super::args::NewCluster;
+use super::host::NewHost;
 use super::platform::Platform;
 use super::ports::{REST_API_PORT, STATUS_PORT};
 use super::text::{block, only_if};

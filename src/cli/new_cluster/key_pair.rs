@@ -13,7 +13,6 @@ pub(in crate::cli) struct KeyPair {
 }
 
 /// Returns a new key pair on the curve P-256.
-#[cfg(feature = "tls")]
 pub(in crate::cli) fn generate() -> Result<KeyPair, String> {
     use rcgen::{CertificateParams, DistinguishedName, DnType, IsCa, date_time_ymd};
 
@@ -41,13 +40,4 @@ pub(in crate::cli) fn generate() -> Result<KeyPair, String> {
         certificate: certificate.self_signed(&*key).map_err(failed)?.pem(),
         key: key.serialize_pem().into(),
     })
-}
-
-/// Fails, because this build has no cryptography for certificates.
-#[cfg(not(feature = "tls"))]
-pub(in crate::cli) fn generate() -> Result<KeyPair, String> {
-    Err(
-        "this binary was built without TLS, which a new cluster needs; use a released binary"
-            .into(),
-    )
 }

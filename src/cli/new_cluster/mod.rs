@@ -24,6 +24,7 @@ mod appliance_steps;
 pub mod args;
 pub(super) mod existing;
 mod files;
+mod host;
 mod instructions;
 pub(super) mod key_pair;
 mod os;
@@ -36,6 +37,7 @@ pub(super) mod secrets;
 mod text;
 mod this_host;
 pub(super) mod tls;
+mod verification;
 
 /// Writes the cluster's directory into the current one.
 pub(super) fn main(mut cluster: NewCluster) -> Result<(), Failure> {

@@ -1,12 +1,13 @@
 //! Patroni's configuration for a server of a new cluster. Pure.
 
-use super::args::{NewCluster, NewHost};
+use super::args::NewCluster;
 use super::existing::{self, ExistingServer, yaml_text};
+use super::host::NewHost;
 use super::ports::REST_API_PORT;
-use super::script;
 use super::secrets::{ClusterSecrets, PROBE_ROLE, REWIND_ROLE, RolePassword, WRITE_CHECK_ROLE};
 use super::text::only_if;
-use super::tls::{CLUSTER, Identity, PATRONI_DIRECTORY, Verification};
+use super::tls::{CLUSTER, Identity, PATRONI_DIRECTORY};
+use super::verification::Verification;
 use crate::config::Etcd3Section;
 use crate::patroni::settings::{IDENT_MAP, REWIND_SLOT, catch_up, pre_promote};
 use crate::probe::privileges_sql;
@@ -154,7 +155,7 @@ fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
         check_role = WRITE_CHECK_ROLE,
         reserved_slots = only_if(reserves_slots, &grant),
         privileges = indented(&privileges_sql(WRITE_CHECK_ROLE)),
-        sessions = indented(script::SESSIONS_SQL),
+        sessions = indented(super::secrets::SESSIONS_SQL),
         check_verifier = secrets.write_check.verifier,
     );
     let slot_limit_mb = existing.and_then(ExistingServer::slot_limit_mb);

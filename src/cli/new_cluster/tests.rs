@@ -1,21 +1,19 @@
 //! The arguments, files and output of `new-cluster`.
 
 use std::collections::BTreeSet;
-use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::PermissionsExt as _;
 
 use super::*;
-use crate::cli::{Invocation, parse};
+use crate::cli::commands::Command;
+use crate::cli::parse::parsed;
 use crate::config::{self, Bind, ConfigSource, Env, PatroniFile};
 
 pub(super) const ORDERS: &str = "orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9";
 
 pub(super) fn ordered(words: &str) -> Result<NewCluster, String> {
-    let words = ["new-cluster"].into_iter().chain(words.split_whitespace());
-    match parse(words.map(OsString::from), OsStr::new("pg-witness")) {
-        Ok(Invocation::NewCluster(cluster)) => Ok(cluster),
-        Ok(other) => panic!("{other:?}"),
-        Err(error) => Err(error.to_string()),
+    match parsed(&format!("new-cluster {words}"))? {
+        Command::NewCluster(args) => args.cluster().map_err(|it| it.to_string()),
+        other => panic!("{other:?}"),
     }
 }
 
@@ -59,18 +57,10 @@ fn os_and_version_select_packages_and_paths() {
 }
 
 #[test]
-fn every_os_and_the_manual_have_the_same_unit_settings() {
-    for os in crate::cli::options::OS_NAMES {
+fn every_os_has_the_same_unit_settings() {
+    for os in args::OS_NAMES {
         let text = generated(&format!("--os {os}"));
         assert_eq!(text.matches(files::UNIT_SETTINGS).count(), 2, "{os}");
-    }
-    let manual = crate::cli::manual::find("older-versions").unwrap().text();
-    let lines = files::UNIT_SETTINGS.lines();
-    for setting in lines.filter(|it| it.contains('=')) {
-        assert!(
-            manual.contains(&format!(" {setting} ")) || manual.contains(&format!("'{setting}'")),
-            "{setting}"
-        );
     }
     let (_, rest) = files::UNIT_SETTINGS.split_once("TimeoutStopSec=").unwrap();
     let limit_s: u64 = rest.lines().next().unwrap().parse().unwrap();
@@ -95,7 +85,7 @@ fn fast_failover_and_stall_failover_are_on_unless_declined() {
             "{effect}"
         );
         let error = ordered(&format!("{ORDERS} --{name} --no-{name}")).unwrap_err();
-        assert!(error.contains("remove one"), "{error}");
+        assert!(error.contains("cannot be used with"), "{error}");
     }
     assert!(
         generated("--no-fast-failover")
@@ -171,7 +161,7 @@ pub(super) fn assert_valid_shell(text: &str) {
 #[test]
 fn printed_commands_and_scripts_are_valid_shell_on_every_os() {
     let platforms = ["package", "appliance", "container"];
-    let systems = crate::cli::options::OS_NAMES.into_iter();
+    let systems = args::OS_NAMES.into_iter();
     for (os, witness) in systems.flat_map(|os| platforms.map(|it| (os, it))) {
         let words =
             format!("a b=b c=c d=10.0.0.3 --tls --postgresql 18 --os {os} --witness {witness}");
@@ -380,13 +370,9 @@ fn output_has_the_roles_then_the_steps_then_the_caveats() {
 fn invalid_arguments_are_rejected_with_the_remedy() {
     let long = "a".repeat(64);
     for (right, wrong, wanted) in [
-        (
-            ORDERS,
-            "",
-            "specify the cluster name, two servers and the witness",
-        ),
-        ("orders", "", "specify the cluster name"),
-        ("orders", "orders pg0=10.0.0.1", "specify the cluster name"),
+        (ORDERS, "", "<CLUSTER> <PG1=HOST> <PG2=HOST> <WITNESS=HOST>"),
+        ("orders", "", "a name must have"),
+        ("orders", "orders pg0=10.0.0.1", "unexpected argument"),
         ("orders", "../orders", "\"../orders\": a name must have"),
         ("orders", "_orders", "a name must have"),
         ("orders", &long, "a name must have up to 63"),
@@ -415,7 +401,11 @@ fn invalid_arguments_are_rejected_with_the_remedy() {
             "orders --clients 10.0.4.0/33",
             "too large; write networks",
         ),
-        ("orders", "orders --existing --os debian-13", "remove --os"),
+        (
+            "orders",
+            "orders --existing --os debian-13",
+            "cannot be used with",
+        ),
         ("10.0.1.1", "10.0.1.1:2222", "without a port"),
         ("10.0.1.1", "127.0.0.1", "two other hosts reach"),
         ("10.0.1.1", "::ffff:127.0.0.1", "two other hosts reach"),

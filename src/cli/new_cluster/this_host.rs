@@ -1,7 +1,8 @@
 //! Completes the arguments with what the host that runs the command knows about itself.
 
-use super::args::{NewCluster, NewHost};
+use super::args::NewCluster;
 use super::existing::{self, inspect};
+use super::host::NewHost;
 use crate::reactor;
 
 /// Uses this host's system if it is one of the servers and `--os` is absent, because the scripts refuse
@@ -31,7 +32,7 @@ pub(super) fn with_own_database(cluster: NewCluster) -> Result<NewCluster, Strin
     let os = inspect::system()?;
     let mut facts = inspect::facts(&[])?;
     inspect::certificate(&mut facts, &cluster.servers);
-    existing::convert(NewCluster { os, ..cluster }, &facts)
+    existing::conversion::convert(NewCluster { os, ..cluster }, &facts)
 }
 
 /// Returns `None` for a name that does not resolve yet.

@@ -1,9 +1,9 @@
-//! Which certificate each port of a server presents, and how the other server verifies it. Pure.
+//! The certificates of a new cluster, and the names of their files.
 //!
 //! Every cluster has its own key pair, with which one Patroni logs in to the other. `--tls` changes only
 //! the certificate that a server presents. PostgreSQL can keep an operator's own certificate.
 
-use super::args::{NewCluster, NewHost};
+use super::host::NewHost;
 use crate::net::tls::Issuer;
 
 /// The directory of the files that Patroni and PostgreSQL read.
@@ -51,55 +51,8 @@ pub(in crate::cli) enum OwnCertificate {
     Unverified(String),
 }
 
-/// The settings with which a server connects to the other one's PostgreSQL.
-pub(super) struct Verification {
-    pub(super) sslmode: &'static str,
-    pub(super) sslrootcert: Option<String>,
-}
-
 /// Returns `true` if the libpq of that major version can find the servers in a `subjectAltName`. It ignores IP
 /// addresses there before version 15.
 pub(super) fn can_match_names(postgresql: u8, servers: &[NewHost; 2]) -> bool {
     postgresql >= 15 || servers.iter().all(|it| it.address.is_name())
-}
-
-impl NewCluster {
-    /// Returns the certificate that a server's REST API presents.
-    pub(super) fn identity(&self) -> Identity {
-        if self.tls { ISSUED } else { CLUSTER }
-    }
-
-    /// Returns the certificate that PostgreSQL presents, unless it keeps the operator's.
-    pub(super) fn database_identity(&self) -> Option<Identity> {
-        self.own_certificate.is_none().then(|| self.identity())
-    }
-
-    /// Returns the strictest settings that accept PostgreSQL's certificate, for a client whose files are in `directory`.
-    pub(super) fn verification(&self, directory: &str) -> Verification {
-        let path = |file| Some(format!("{directory}/{file}"));
-        let identity = self.identity();
-        let (sslmode, sslrootcert) = match &self.own_certificate {
-            None if identity.names_host && can_match_names(self.postgresql, &self.servers) => {
-                ("verify-full", path(identity.trusted))
-            }
-            None => ("verify-ca", path(identity.trusted)),
-            Some(OwnCertificate::Verified(Issuer::Pem(_))) => ("verify-full", path(ISSUER_FILE)),
-            Some(OwnCertificate::Verified(Issuer::Bundle(file))) => {
-                ("verify-full", Some(file.clone()))
-            }
-            Some(OwnCertificate::Unverified(_)) => ("require", None),
-        };
-        Verification {
-            sslmode,
-            sslrootcert,
-        }
-    }
-
-    /// Returns the text of [`ISSUER_FILE`], if the servers need it.
-    pub(super) fn issuer_pem(&self) -> Option<&str> {
-        match &self.own_certificate {
-            Some(OwnCertificate::Verified(Issuer::Pem(text))) => Some(text),
-            _ => None,
-        }
-    }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use self::report::ClusterReport;
 pub use self::target::TlsArguments;
-use super::commands;
+use super::failure;
 use super::failure::Failure;
 use super::output::{complain, print};
 use crate::api::http::client::{PagePlace, Response};
@@ -18,6 +18,7 @@ use crate::reactor::{self, Instant};
 use crate::status::nagios;
 use crate::status::table::Detail;
 
+pub(super) mod args;
 mod errors;
 pub(super) mod report;
 mod target;
@@ -40,7 +41,7 @@ pub enum View {
 }
 
 /// What is printed.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
     /// Text for a terminal.
     #[default]
@@ -51,19 +52,6 @@ pub enum Format {
     Charm,
     /// The line of a Nagios plugin ([`crate::status::nagios`]); of the status only.
     Nagios,
-}
-
-impl Format {
-    /// By its name on the command line.
-    pub fn named(name: &str) -> Option<Self> {
-        match name {
-            "text" => Some(Self::Text),
-            "json" => Some(Self::Json),
-            "charm" => Some(Self::Charm),
-            "nagios" => Some(Self::Nagios),
-            _ => None,
-        }
-    }
 }
 
 /// The options of these commands.
@@ -141,6 +129,7 @@ pub fn main(view: View, look: &QueryArgs, env: &Env) -> Result<ExitCode, Failure
 /// What a Nagios plugin says of a wrong command line: nothing is known of the cluster.
 pub fn misused(why: &dyn std::fmt::Display) -> ExitCode {
     let why = why.to_string().replace('|', "/");
+    let why = why.lines().next().unwrap_or_default();
     print(&format!("PG-WITNESS UNKNOWN - {why}\n"));
     nagios::UNKNOWN.into()
 }
@@ -165,18 +154,18 @@ fn look_on(view: View, look: &QueryArgs, env: &Env) -> Result<ExitCode, QueryFai
         }
         if !look.watch {
             let answer = answer?;
-            let body = printed(&answer, look.detail);
+            let body = String::from_utf8_lossy(&answer.body);
             print(&body);
             print(&quoted_errors(view, look, &place).unwrap_or_default());
             return Ok(match look.format {
                 Format::Nagios => nagios::exit_status(&body).into(),
-                _ if is_ready == Some(false) && says_yes(&answer) => commands::EXIT_NO.into(),
+                _ if is_ready == Some(false) && says_yes(&answer) => failure::EXIT_NO.into(),
                 _ => exit_code(view, &answer),
             });
         }
         let text = match answer {
             Ok(answer) => {
-                printed(&answer, look.detail)
+                String::from_utf8_lossy(&answer.body).into_owned()
                     + &quoted_errors(view, look, &place).unwrap_or_default()
             }
             Err(failure) => format!("{}\n", Failure::from(failure)),
@@ -234,18 +223,6 @@ fn request_reports(
     })
 }
 
-/// Returns the text to print. An older witness ignores the query `short` and sends its whole
-/// status, so the verdict is taken from that: the lines before the first empty or indented one.
-fn printed(answer: &Response, detail: Detail) -> String {
-    let text = String::from_utf8_lossy(&answer.body);
-    if detail != Detail::Short {
-        return text.into_owned();
-    }
-    let is_verdict = |line: &&str| !line.is_empty() && !line.starts_with(' ');
-    let verdict: Vec<&str> = text.lines().take_while(is_verdict).collect();
-    verdict.join(" ") + "\n"
-}
-
 fn request(view: View, look: &QueryArgs, colour: bool) -> (&'static str, String) {
     let text = matches!(look.format, Format::Text | Format::Nagios);
     let (method, path) = match (view, text) {
@@ -287,13 +264,13 @@ fn request(view: View, look: &QueryArgs, colour: bool) -> (&'static str, String)
 fn exit_code(view: View, answer: &Response) -> ExitCode {
     match (view, answer.verdict.as_deref()) {
         // Not alive, or too busy to tell anything of the clusters.
-        _ if answer.code != 200 => commands::EXIT_FAILED.into(),
+        _ if answer.code != 200 => failure::EXIT_FAILED.into(),
         (View::Status, Some("yes"))
         | (View::History | View::Topology | View::Members | View::Alive, _) => ExitCode::SUCCESS,
-        (View::Status, Some("unknown")) => commands::EXIT_UNKNOWN.into(),
-        (View::Status, _) => commands::EXIT_NO.into(),
+        (View::Status, Some("unknown")) => failure::EXIT_UNKNOWN.into(),
+        (View::Status, _) => failure::EXIT_NO.into(),
         (View::HealthCheck, _) if answer.healthy => ExitCode::SUCCESS,
-        (View::HealthCheck, _) => commands::EXIT_NO.into(),
+        (View::HealthCheck, _) => failure::EXIT_NO.into(),
     }
 }
 
@@ -366,7 +343,7 @@ mod tests {
 
     #[test]
     fn a_witness_that_is_too_busy_says_nothing_of_the_clusters() {
-        use commands::{EXIT_FAILED, EXIT_NO, EXIT_UNKNOWN};
+        use failure::{EXIT_FAILED, EXIT_NO, EXIT_UNKNOWN};
         for (view, code, verdict, expected) in [
             (View::Status, 200, Some("yes"), 0),
             (View::Status, 200, Some("under-way"), EXIT_NO),
@@ -387,24 +364,6 @@ mod tests {
             };
             let found = shown(exit_code(view, &answer));
             assert_eq!(found, shown(expected), "{view:?} {code} {verdict:?}");
-        }
-    }
-
-    #[test]
-    fn short_prints_one_line_also_from_a_witness_that_ignores_the_query() {
-        for (body, expected) in [
-            ("a: Yes. Writes: Yes.\n", "a: Yes. Writes: Yes.\n"),
-            ("a: No. Too\nlong.\n    Remedy.\nx\n", "a: No. Too long.\n"),
-            ("In 1 of 2.\n\n  a  No.\n", "In 1 of 2.\n"),
-        ] {
-            let answer = Response {
-                code: 200,
-                verdict: None,
-                healthy: false,
-                body: body.into(),
-            };
-            assert_eq!(printed(&answer, Detail::Short), expected);
-            assert_eq!(printed(&answer, Detail::Normal), body);
         }
     }
 

@@ -3,8 +3,11 @@
 
 use std::time::Duration;
 
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
 use crate::failover::{FailoverAnswer, Topic, WritesAnswer, WritesReason};
-use crate::util::json::{Object, elements};
+use crate::util::json::Object;
 
 /// The state of one cluster, as the pg-witness on this host reports it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -87,10 +90,20 @@ pub enum ServerState {
 impl ClusterReport {
     /// Returns the clusters of a status, or `None` if there are none or one is unreadable.
     pub fn all_in(status: &str) -> Option<Vec<Self>> {
+        #[derive(Deserialize)]
+        struct Document<T> {
+            status: T,
+        }
+        #[derive(Deserialize)]
+        struct Status<'a> {
+            #[serde(borrow)]
+            clusters: Vec<&'a RawValue>,
+        }
         // With many clusters, the whole document exceeds the size limit of an `Object`.
-        let (_, clusters) = status.split_once(r#""clusters":"#)?;
-        let read = |cluster| Self::read(&Object::parse(cluster)?);
-        elements(clusters).map(read).collect()
+        let Document::<Status<'_>> { status } = serde_json::from_str(status).ok()?;
+        let read = |cluster: &&RawValue| Self::read(&Object::parse(cluster.get())?);
+        let all: Option<Vec<_>> = status.clusters.iter().map(read).collect();
+        all.filter(|it| !it.is_empty())
     }
 
     fn read(cluster: &Object<'_>) -> Option<Self> {

@@ -1,18 +1,17 @@
 //! `pg-witness raft`: inspects or changes a Raft group through PySyncObj's utility protocol
 //! (spec 3.8), as `syncobj_admin` does. A change succeeds only once its result has been observed.
 
-use std::ffi::OsString;
-
-use pysyncobj::address::Address;
+use clap::{Args, Subcommand};
+use pysyncobj::address::{Address, AddressError};
 use pysyncobj::utility::{MemberTarget, UtilityRequest};
 
 use self::show::ShownReply;
-use super::arguments::Arguments;
-use super::failure::{Failure, UsageError};
+use super::failure::Failure;
 use super::group::Group;
+use super::options::JsonOption;
 use super::output::print;
 use super::password::PasswordSource;
-use crate::config::{self, ConfigSource, Env, shown};
+use crate::config::{self, ConfigSource, Env};
 use crate::reactor;
 
 mod membership;
@@ -21,78 +20,72 @@ mod show;
 mod tests;
 mod transfer;
 
-/// The arguments of `raft`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Args {
+#[derive(Debug, Args)]
+pub(super) struct RaftArgs {
+    #[command(subcommand)]
     question: RaftQuestion,
-    /// `None` selects the configured `self_addr`.
-    node: Option<Address>,
-    json: bool,
+    #[command(flatten)]
+    json: JsonOption,
+    #[command(flatten)]
     password: PasswordSource,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, Subcommand)]
 enum RaftQuestion {
-    Status,
-    Members,
-    Add(Address),
-    Remove(Address),
-    Transfer(Option<Address>),
+    /// Show the node's Raft state.
+    Status(AnyNode),
+    /// List the Raft members known to the node.
+    Members(AnyNode),
+    /// Add the address MEMBER to the Raft group.
+    Add(Change),
+    /// Remove MEMBER from the Raft group. HOST:PORT must be a different node, and takes over if MEMBER is the
+    /// Raft leader.
+    Remove(Change),
+    /// Transfer Raft leadership from HOST:PORT to MEMBER, or to any member. Both need pg-witness, or PySyncObj
+    /// 0.3.16 or later.
+    Transfer {
+        #[arg(value_name = "HOST:PORT", value_parser = address)]
+        node: Address,
+        #[arg(value_parser = address)]
+        member: Option<Address>,
+    },
 }
 
-/// Parses `raft SUBCOMMAND [HOST:PORT] [MEMBER]`.
-pub(super) fn order(arguments: &mut Arguments) -> Result<Args, UsageError> {
-    let password = PasswordSource::of(arguments)?;
-    let word = arguments.subcommand()?;
-    let node = arguments.word().map(|word| address(&word)).transpose()?;
-    let member = match word {
-        // The caller refuses further arguments.
-        "status" | "members" => None,
-        _ if node.is_none() => {
-            let why = format!("missing address of the node to contact: raft {word} HOST:PORT");
-            return Err(UsageError::new(why));
-        }
-        _ => arguments.word().map(|word| address(&word)).transpose()?,
-    };
-    let needed = |member: Option<Address>| {
-        let why = || UsageError::new(format!("missing member: raft {word} HOST:PORT MEMBER"));
-        member.ok_or_else(why)
-    };
-    let question = match (word, member) {
-        ("add", member) => RaftQuestion::Add(needed(member)?),
-        ("remove", member) => RaftQuestion::Remove(needed(member)?),
-        ("transfer", member) => RaftQuestion::Transfer(member),
-        ("status", _) => RaftQuestion::Status,
-        _ => RaftQuestion::Members,
-    };
-    Ok(Args {
-        question,
-        node,
-        json: arguments.wants_json()?,
-        password,
-    })
+#[derive(Debug, PartialEq, Eq, Args)]
+struct AnyNode {
+    #[arg(value_name = "HOST:PORT", value_parser = address)]
+    node: Option<Address>,
+}
+
+#[derive(Debug, PartialEq, Eq, Args)]
+struct Change {
+    #[arg(value_name = "HOST:PORT", value_parser = address)]
+    node: Address,
+    #[arg(value_parser = address)]
+    member: Address,
 }
 
 /// Parses an address. PySyncObj writes an IPv6 address without brackets, so they are removed.
-pub(super) fn address(word: &OsString) -> Result<Address, UsageError> {
-    let text = word.to_string_lossy();
-    let bare = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-        Some((host, port)) => format!("{host}{port}"),
-        None => text.clone().into_owned(),
-    };
-    bare.parse()
-        .map_err(|error| UsageError::new(format!("{}: {error}", shown(&text))))
+pub(super) fn address(text: &str) -> Result<Address, AddressError> {
+    match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        Some((host, port)) => format!("{host}{port}").parse(),
+        None => text.parse(),
+    }
 }
 
-pub(super) fn main(order: &Args, env: &Env) -> Result<(), Failure> {
-    let node = match &order.node {
-        Some(node) => node,
-        None => &own_node(&order.password.config(env), env)?,
+pub(super) fn main(order: &RaftArgs, env: &Env) -> Result<(), Failure> {
+    let node = match &order.question {
+        RaftQuestion::Status(it) | RaftQuestion::Members(it) => match &it.node {
+            Some(node) => node,
+            None => &own_node(&order.password.config(env), env)?,
+        },
+        RaftQuestion::Add(it) | RaftQuestion::Remove(it) => &it.node,
+        RaftQuestion::Transfer { node, .. } => node,
     };
     let keys = order.password.keys(node, env)?;
     let shown = reactor::block_on(carry_out(order, node, &Group { keys: &keys }));
     let shown = shown.map_err(Failure::Failed)?;
-    print(&if order.json {
+    print(&if order.json.is_set() {
         shown.json()
     } else {
         shown.text()
@@ -119,26 +112,32 @@ fn own_node(source: &ConfigSource, env: &Env) -> Result<Address, Failure> {
     }
 }
 
-async fn carry_out(order: &Args, node: &Address, group: &Group<'_>) -> Result<ShownReply, String> {
+async fn carry_out(
+    order: &RaftArgs,
+    node: &Address,
+    group: &Group<'_>,
+) -> Result<ShownReply, String> {
     let target = |member: &Address| MemberTarget::Address(member.clone());
     let (request, result) = match &order.question {
-        RaftQuestion::Status => return Ok(ShownReply::Status(Box::new(group.status(node).await?))),
-        RaftQuestion::Members => return Ok(ShownReply::Members(group.members(node).await?)),
-        RaftQuestion::Add(member) => {
+        RaftQuestion::Status(_) => {
+            return Ok(ShownReply::Status(Box::new(group.status(node).await?)));
+        }
+        RaftQuestion::Members(_) => return Ok(ShownReply::Members(group.members(node).await?)),
+        RaftQuestion::Add(Change { member, .. }) => {
             membership::warn_of_quorum(group, node, member, true).await;
             let added = membership::add(group, node, member).await;
             (UtilityRequest::Add(target(member)), added)
         }
-        RaftQuestion::Remove(member) if member == node => {
+        RaftQuestion::Remove(Change { member, .. }) if member == node => {
             return Err(format!("{node} cannot remove itself; ask another member"));
         }
-        RaftQuestion::Remove(member) => {
+        RaftQuestion::Remove(Change { member, .. }) => {
             membership::check_listed(member, node, &group.members(node).await?)?;
             membership::warn_of_quorum(group, node, member, false).await;
             let removed = membership::remove(group, node, member).await;
             (UtilityRequest::Remove(target(member)), removed)
         }
-        RaftQuestion::Transfer(to) => {
+        RaftQuestion::Transfer { member: to, .. } => {
             let status = group.status(node).await?;
             transfer::check_leader(node, &status)?;
             let transferred = transfer::transfer(group, node, &status, to.as_ref()).await;

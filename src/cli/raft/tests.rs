@@ -6,16 +6,8 @@ use pysyncobj::utility::{MemberStatus, MembersReply, NodeState, PartnerStatus, S
 use super::membership::check_listed;
 use super::transfer::{check_leader, check_target};
 use super::*;
-use crate::cli::{self, Invocation};
-
-fn parsed(line: &str) -> Result<Args, String> {
-    let words = ["raft"].into_iter().chain(line.split_whitespace());
-    match cli::parse(words.map(OsString::from), "pg-witness".as_ref()) {
-        Ok(Invocation::Raft(order)) => Ok(order),
-        Ok(other) => Err(format!("{other:?}")),
-        Err(error) => Err(error.to_string()),
-    }
-}
+use crate::cli::commands::Command;
+use crate::cli::parse::parsed;
 
 fn addr(text: &str) -> Address {
     text.parse().unwrap()
@@ -23,67 +15,51 @@ fn addr(text: &str) -> Address {
 
 #[test]
 fn command_lines_mean_what_help_says() {
-    for (line, node, question) in [
-        ("status a:1", "a:1", RaftQuestion::Status),
+    let node = Some(addr("fd00::1:2222"));
+    let (a, member) = (addr("a:1"), addr("::1:2"));
+    for (line, question) in [
         (
             "members [fd00::1]:2222",
-            "fd00::1:2222",
-            RaftQuestion::Members,
+            RaftQuestion::Members(AnyNode { node }),
         ),
-        ("add a:1 b:2", "a:1", RaftQuestion::Add(addr("b:2"))),
         (
-            "remove a:1 [::1]:2",
-            "a:1",
-            RaftQuestion::Remove(addr("::1:2")),
+            "--json remove a:1 [::1]:2",
+            RaftQuestion::Remove(Change {
+                node: a.clone(),
+                member,
+            }),
         ),
-        ("transfer a:1", "a:1", RaftQuestion::Transfer(None)),
         (
-            "--json transfer a:1 b:2",
-            "a:1",
-            RaftQuestion::Transfer(Some(addr("b:2"))),
+            "transfer a:1 --json",
+            RaftQuestion::Transfer {
+                node: a,
+                member: None,
+            },
         ),
     ] {
-        let order = parsed(line).unwrap();
+        let Ok(Command::Raft(args)) = parsed(&format!("raft {line}")) else {
+            panic!("{line}");
+        };
         assert_eq!(
-            (order.node, order.question),
-            (Some(addr(node)), question),
-            "{line}"
+            (args.question, args.json.is_set()),
+            (question, line.contains("--json"))
         );
-        assert_eq!(order.json, line.starts_with("--json"));
     }
     for (line, complaint) in [
-        (
-            "",
-            "missing subcommand: status, members, add, remove, transfer",
-        ),
-        (
-            "sttus a:1",
-            "unknown subcommand \"sttus\"; did you mean status?",
-        ),
-        (
-            "add",
-            "missing address of the node to contact: raft add HOST:PORT",
-        ),
-        (
-            "transfer",
-            "missing address of the node to contact: raft transfer HOST:PORT",
-        ),
-        ("status a", "a: an address must be host:port"),
-        ("status a:1 b:2", "unexpected argument \"b:2\""),
-        ("add a:1", "missing member: raft add HOST:PORT MEMBER"),
-        ("add a:1 b:2 c:3", "unexpected argument"),
-        (
-            "status a:1 -c x --password-file y",
-            "both --password-file and --config",
-        ),
+        ("sttus a:1", "'status'"),
+        ("transfer", "<HOST:PORT>"),
+        ("status a", "an address must be host:port"),
+        ("add a:1", "<MEMBER>"),
+        ("status a:1 -c x --password-file y", "cannot be used with"),
         // S11: not even by mistake.
-        (
-            "status a:1 --password secret",
-            "unknown option --password; did you mean --password-file?",
-        ),
+        ("status a:1 --password secret", "--password-file"),
+        ("status a:1 --password=secret", "--password-file"),
     ] {
-        let told = parsed(line).unwrap_err();
-        assert!(told.starts_with(complaint), "{told}");
+        let told = parsed(&format!("raft {line}")).unwrap_err();
+        assert!(
+            told.contains(complaint) && !told.contains("secret"),
+            "{told}"
+        );
     }
 }
 
@@ -97,8 +73,10 @@ fn without_an_address_the_only_configured_member_is_asked() {
             clusters.join(",")
         );
         std::fs::write(&file, text).unwrap();
-        let order = parsed(&format!("members -o json -c {}", file.display())).unwrap();
-        assert_eq!((order.node, order.json), (None, true));
+        let line = format!("raft members -o json -c {}", file.display());
+        let Ok(Command::Raft(order)) = parsed(&line) else {
+            panic!("{line}");
+        };
         let env = Env::default();
         own_node(&order.password.config(&env), &env).map_err(|error| error.to_string())
     };

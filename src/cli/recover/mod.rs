@@ -14,37 +14,29 @@ mod standing;
 use self::local::LocalServer;
 use self::servers::Reports;
 use self::standing::Standing;
-use super::arguments::Arguments;
 use super::configured::with_cluster;
-use super::failure::{Failure, UsageError};
-use super::options::{ACCEPT_LOSS, PRIMARY};
+use super::failure::Failure;
+use super::options::{AcceptLoss, NamedCluster};
 use super::output::print;
-use crate::config::{ClusterConfig, Config, ConfigSource};
+use crate::config::{ClusterConfig, Config};
 use crate::disk::{self, Worker};
 use crate::driver::derive_keys;
 use crate::driver::recover::{self, Refusal};
 
-/// The arguments of the command.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RecoverArgs {
-    cluster: String,
-    /// The primaries, separated by commas, if they are not simply the servers on this host.
+#[derive(Debug, clap::Args)]
+pub(super) struct RecoverArgs {
+    #[command(flatten)]
+    consent: AcceptLoss,
+    /// Allow only this server, by its name in Patroni, to become the primary. The default is the server on this
+    /// host. If the DCS serves several Patroni clusters, list one SCOPE/NAME for each, separated by commas.
+    #[arg(long, value_name = "NAME")]
     primary: Option<String>,
-    accepts_loss: bool,
-    pub(super) config: ConfigSource,
-}
-
-pub(super) fn parse(arguments: &mut Arguments) -> Result<RecoverArgs, UsageError> {
-    Ok(RecoverArgs {
-        cluster: arguments.cluster()?,
-        primary: arguments.text(PRIMARY)?,
-        accepts_loss: arguments.has(ACCEPT_LOSS),
-        config: arguments.config(),
-    })
+    #[command(flatten)]
+    pub(super) cluster: NamedCluster,
 }
 
 pub(super) fn main(config: &Config, args: &RecoverArgs) -> Result<(), Failure> {
-    with_cluster(config, &args.cluster, async |cluster, worker| {
+    with_cluster(config, &args.cluster.name, async |cluster, worker| {
         let done = run(config, cluster, worker, args).await;
         done.map_err(|error| format!("{}: cannot recover: {error}", cluster.name))
     })
@@ -81,13 +73,13 @@ async fn run(
     let is_wrong = args.primary.is_none() && standings.iter().any(Standing::is_wrong);
     let Some(names) = names.filter(|_| !is_wrong) else {
         let advice = report::elsewhere(cluster, &choices);
-        if args.accepts_loss {
+        if args.consent.accept_loss {
             return Err(advice);
         }
         print(&report::unchanged(&advice));
         return Ok(());
     };
-    if !args.accepts_loss {
+    if !args.consent.accept_loss {
         print(&report::plan(cluster, args.primary.as_deref(), &names));
         return Ok(());
     }

@@ -89,7 +89,7 @@ fn word_opens_its_section_or_lists_the_matches() {
         ("haproxy", "## HAProxy\n"),
         ("HAProxy", "## HAProxy\n"),
         ("fast failover", "## Fast failover\n"),
-        ("list", "usage: pg-witness members"),
+        ("list", "Usage: pg-witness members"),
         ("configuration/appliance", "## Appliance\n"),
         ("docker", "    containers "),
         ("password", "    changing-a-password "),
@@ -103,6 +103,6 @@ fn word_opens_its_section_or_lists_the_matches() {
         assert!(output(line).contains(expected), "{line}: {}", output(line));
     }
     // Only the page includes the help of the command with its name.
-    assert!(output("appliance").starts_with("usage: "));
+    assert!(output("appliance").starts_with("Change or repair"));
     assert!(output("appliance/files").starts_with("## Files\n"));
 }

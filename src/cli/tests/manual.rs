@@ -1,27 +1,31 @@
-//! Generates `src/manual/commands.md` from the table of commands. After changing the table, run
+//! Generates `src/manual/commands.md` from the declarations of the commands. After changing one, run
 //! `UPDATE_MANUAL=1 cargo test --lib manual`.
 
 use std::collections::BTreeSet;
 
-use crate::cli::commands::{self, CliCommand};
-use crate::cli::help::name;
-use crate::cli::options::CommandOption;
+use clap::{Arg, Command};
+
+use crate::cli::commands;
 use crate::cli::plain_text::wrapped;
 
 /// The heading at which the generated part of the page starts.
 const FIRST_HEADING: &str = "## Common options and arguments\n";
 
-/// Returns the generated Markdown. Options and paragraphs that commands share appear only once.
+/// Returns the generated Markdown. Arguments and paragraphs that commands share appear only once.
 fn reference() -> String {
     let mut text = format!("{FIRST_HEADING}\n");
     let mut seen = BTreeSet::new();
-    let common = all_options().filter(|option| is_common(option) && seen.insert(option.name));
-    text.extend(common.map(option_entry));
-    for paragraph in commands::all().flat_map(|command| command.details) {
-        let commands = commands_with(paragraph);
-        if commands.len() > 1 && seen.insert(paragraph) {
-            let names = code_list(commands.into_iter());
-            text += &format!("\n{}", wrapped(&format!("For {names}: {paragraph}"), ""));
+    let common = commands::all()
+        .flat_map(arguments)
+        .filter(|it| is_common(it));
+    text.extend(common.map(entry).filter(|it| seen.insert(it.clone())));
+    for paragraph in commands::all().flat_map(paragraphs) {
+        let commands = commands_with(&paragraph);
+        if commands.len() > 1 && seen.insert(paragraph.clone()) {
+            text += &format!(
+                "\n{}",
+                wrapped(&format!("For `{}`: {paragraph}", commands.join("`, `")), "")
+            );
         }
     }
     text.push('\n');
@@ -29,60 +33,120 @@ fn reference() -> String {
     text
 }
 
-fn all_options() -> impl Iterator<Item = &'static CommandOption> {
-    commands::all().flat_map(|command| command.options)
+/// Returns the described arguments of a command and of its subcommands.
+fn arguments(command: &Command) -> Vec<&Arg> {
+    let of_subcommands = command.get_subcommands().flat_map(Command::get_arguments);
+    let all = command
+        .get_arguments()
+        .chain(of_subcommands.filter(|it| !it.is_global_set()));
+    all.filter(|it| it.get_help().is_some() && it.get_id() != "help")
+        .collect()
 }
 
-/// Returns `true` if several commands take `option`. If a name has several meanings, only the first
+fn paragraphs(command: &Command) -> Vec<String> {
+    let text = command.get_after_help().unwrap().to_string();
+    text.split("\n\n").map(Into::into).collect()
+}
+
+/// Returns `true` if several commands take `argument`. If a name has several meanings, only the first
 /// is common, so that the name identifies one entry in the list of common options.
-fn is_common(option: &CommandOption) -> bool {
-    let mut same_name = all_options().filter(|other| other.name == option.name);
-    same_name.next() == Some(option) && same_name.any(|other| other == option)
+fn is_common(argument: &Arg) -> bool {
+    let same_name = commands::all()
+        .flat_map(arguments)
+        .filter(|it| name(it) == name(argument));
+    let mut are_same = same_name.map(|it| entry(it) == entry(argument));
+    are_same.next() == Some(true) && are_same.any(|it| it)
 }
 
-fn commands_with(paragraph: &'static str) -> Vec<&'static str> {
-    let commands = commands::all().filter(|it| it.details.contains(&paragraph));
-    commands.map(|command| command.name).collect()
+fn commands_with(paragraph: &String) -> Vec<&'static str> {
+    let commands = commands::all().filter(|it| paragraphs(it).contains(paragraph));
+    commands.map(Command::get_name).collect()
 }
 
-fn code_list(names: impl Iterator<Item = &'static str>) -> String {
-    let names: Vec<String> = names.map(|name| format!("`{name}`")).collect();
-    names.join(", ")
+fn name(argument: &Arg) -> String {
+    argument
+        .get_long()
+        .map_or_else(|| plain(argument), |it| format!("--{it}"))
 }
 
-fn option_entry(option: &CommandOption) -> String {
-    format!("* `{}`: {}\n", name(option), option.summary)
+fn plain(usage: impl ToString) -> String {
+    usage.to_string().replace(['<', '>'], "")
 }
 
-fn section(command: &CliCommand) -> String {
-    let mut text = format!("## {}\n\n{}\n\n", command.name, command.summary);
-    for (words, about) in command.forms {
-        let line = format!("    pg-witness {} {words}", command.name);
-        text += &match about.is_empty() {
-            true => format!("{}\n", line.trim_end()),
-            false => format!("{line}\n        {about}\n"),
-        };
+fn entry(argument: &Arg) -> String {
+    let letter = argument.get_short().map(|it| format!("-{it}, "));
+    let mut about = argument
+        .get_help()
+        .unwrap()
+        .to_string()
+        .trim_end_matches('.')
+        .to_owned()
+        + ".";
+    if argument.get_action().takes_values() {
+        let values = Vec::from_iter(
+            argument
+                .get_possible_values()
+                .iter()
+                .map(|it| it.get_name().to_owned()),
+        );
+        about.extend(
+            (!values.is_empty()).then(|| format!(" The values are {}.", values.join(", "))),
+        );
+        about.extend(
+            argument
+                .get_default_values()
+                .iter()
+                .map(|it| format!(" The default is {}.", it.display())),
+        );
     }
-    for paragraph in command.details {
+    format!(
+        "* `{}{}`: {about}\n",
+        letter.unwrap_or_default(),
+        plain(argument)
+    )
+}
+
+fn section(command: &Command) -> String {
+    let about = |it: &Command| {
+        format!(
+            "{}.",
+            it.get_about().unwrap().to_string().trim_end_matches('.')
+        )
+    };
+    let usage = |it: &Command| plain(it.clone().render_usage()).replace("Usage:", "   ") + "\n";
+    let mut text = format!("## {}\n\n{}\n\n", command.get_name(), about(command));
+    match command.has_subcommands() {
+        true => text.extend(
+            command
+                .get_subcommands()
+                .map(|it| format!("{}        {}\n", usage(it), about(it))),
+        ),
+        false => text += &usage(command),
+    }
+    for paragraph in paragraphs(command) {
         if paragraph.starts_with(' ') {
             text += &format!("\n{paragraph}\n");
-        } else if commands_with(paragraph).len() == 1 {
-            text += &format!("\n{}", wrapped(paragraph, ""));
+        } else if commands_with(&paragraph).len() == 1 {
+            text += &format!("\n{}", wrapped(&paragraph, ""));
         }
     }
-    let (common, own): (Vec<_>, Vec<_>) = command.options.iter().partition(|it| is_common(it));
+    let (common, own): (Vec<_>, Vec<_>) =
+        arguments(command).into_iter().partition(|it| is_common(it));
     if !own.is_empty() {
         text.push('\n');
-        text.extend(own.into_iter().map(option_entry));
+        text.extend(own.into_iter().map(entry));
     }
+    let common = Vec::from_iter(
+        common
+            .into_iter()
+            .filter(|it| !it.is_positional())
+            .map(name),
+    );
     if !common.is_empty() {
-        let names = code_list(common.iter().map(|option| option.name));
-        text += &format!("\n{}", wrapped(&format!("Common options: {names}."), ""));
-    }
-    let codes = command.exit_codes.iter();
-    let codes: Vec<String> = codes.map(|(code, why)| format!("{code}: {why}")).collect();
-    if !codes.is_empty() {
-        text += &format!("\nExit status {}.\n", codes.join("; "));
+        text += &format!(
+            "\n{}",
+            wrapped(&format!("Common options: `{}`.", common.join("`, `")), "")
+        );
     }
     text + "\n"
 }

@@ -6,7 +6,7 @@ use zeroize::Zeroizing;
 use crate::config::error::Place;
 use crate::config::schema::keys;
 use crate::config::schema::section::{Section, Written};
-use crate::config::syntax::json::CURLY_QUOTES;
+use crate::util::text::decode_lossy;
 
 /// Returns files with fewer and fewer of the address keys in `bytes`, since any value may be invalid.
 pub(in crate::config) fn candidates(bytes: &[u8]) -> [Section; 3] {
@@ -31,9 +31,7 @@ fn file(members: &str, wanted: &[&'static str]) -> Section {
 
 /// Reverts what editors do to ASCII text, and drops comment lines.
 fn plain_text(bytes: &[u8]) -> Zeroizing<String> {
-    // UTF-16 adds a zero byte to each character.
-    let bytes = Zeroizing::new(Vec::from_iter(bytes.iter().copied().filter(|it| *it != 0)));
-    let mut text = Zeroizing::new(String::from_utf8_lossy(&bytes).replace(CURLY_QUOTES, "\""));
+    let mut text = Zeroizing::new(decode_lossy(bytes).replace(['“', '”', '„'], "\""));
     for rtf_quote in ["\\'93", "\\'94", "\\'84"] {
         text = text.replace(rtf_quote, "\"").into();
     }

@@ -28,14 +28,9 @@ impl Commands {
         self.recover_command(&format!(" --accept-loss{}", primary.unwrap_or_default()))
     }
 
-    /// Returns the command that recovers the group on another host, which reports this `version`.
-    /// Returns `None` if that release has no such command.
-    pub fn recover_elsewhere(&self, version: &str) -> Option<String> {
-        let number = version.split(' ').nth(1).unwrap_or_default();
-        let is_too_old = ["0.1.", "0.2.", "0.3."]
-            .iter()
-            .any(|it| number.starts_with(it));
-        (!is_too_old).then(|| self.command_elsewhere("recover --accept-loss --primary NAME"))
+    /// Returns the command that recovers the group on another host.
+    pub fn recover_elsewhere(&self) -> String {
+        self.command_elsewhere("recover --accept-loss --primary NAME")
     }
 
     fn command_elsewhere(&self, name: &str) -> String {

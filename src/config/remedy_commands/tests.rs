@@ -173,15 +173,15 @@ fn no_other_file_names_a_command_to_run() {
             }
             // The help names all commands, and a message about a typed command line repeats it.
             let exempt = [
-                "cli/arguments.rs",
+                "cli/commands.rs",
+                "cli/parse.rs",
                 "cli/help/mod.rs",
                 "cli/mod.rs",
                 "tests.rs",
             ];
             let rust = path.extension().is_some_and(|end| end == "rs");
-            let is_help = path.parent().is_some_and(|it| it.ends_with("cli/commands"));
             let is_test = path.components().any(|part| part.as_os_str() == "tests");
-            if !rust || is_help || is_test || exempt.iter().any(|end| path.ends_with(end)) {
+            if !rust || is_test || exempt.iter().any(|end| path.ends_with(end)) {
                 continue;
             }
             let text = std::fs::read_to_string(&path).unwrap();

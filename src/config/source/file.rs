@@ -15,7 +15,9 @@ use crate::config::error::{ConfigError, Located, Place};
 use crate::util::container;
 use crate::util::limits::{CLUSTERS_MAX, CONFIG_BYTES_MAX, CONFIG_FILES_MAX, PASSWORD_BYTES_MAX};
 use crate::util::secret::Secret;
-use crate::util::text::shell_word;
+use crate::util::text::{decode, shell_word};
+
+const NOT_TEXT: &str = "it is not UTF-8 text; if this is the right file, save it as UTF-8";
 
 /// The permission bit that lets the group read.
 const READ_BY_GROUP: u32 = 0o040;
@@ -97,16 +99,7 @@ fn hide(file: &str, owner: u32, us: u32, accounts: &str) -> String {
 pub fn read(path: &Path) -> Result<Text, ConfigError> {
     let place = Place::top(path.display().to_string());
     let (bytes, mode) = read_capped(path, CONFIG_BYTES_MAX, &place)?;
-    if bytes.starts_with(b"{\\rtf") {
-        return Err(place.unreadable("it is rich text (RTF); save it as plain text"));
-    }
-    let utf16 = [&[0xff, 0xfe][..], &[0xfe, 0xff]];
-    let why = match utf16.iter().any(|mark| bytes.starts_with(mark)) {
-        true => "it is UTF-16 text; save it as UTF-8",
-        false => "it is not UTF-8 text; is this the right file?",
-    };
-    let text = std::str::from_utf8(&bytes).map_err(|_| place.unreadable(why))?;
-    let text = Zeroizing::new(without_mark(text).to_owned());
+    let text = decode(&bytes).map_err(|_| place.unreadable(NOT_TEXT))?;
     Ok(Text { place, text, mode })
 }
 
@@ -114,11 +107,6 @@ pub fn read(path: &Path) -> Result<Text, ConfigError> {
 pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, ConfigError> {
     let place = Place::top(path.display().to_string());
     read_capped(path, CONFIG_BYTES_MAX, &place).map(|(bytes, _)| bytes)
-}
-
-/// Removes the byte order mark that some editors write.
-fn without_mark(text: &str) -> &str {
-    text.strip_prefix('\u{feff}').unwrap_or(text)
 }
 
 /// Returns the YAML files of a directory sorted by name, as Patroni reads them (4.1.5,
@@ -272,9 +260,8 @@ pub fn password_of(path: &Located<PathBuf>, env: &Env) -> Result<Secret, ConfigE
             commands_to_hide(&path.value)
         )));
     }
-    let text = std::str::from_utf8(&bytes).map_err(|_| invalid("the password is not UTF-8"))?;
-    let text = without_mark(text);
-    let (text, rest) = text.split_once('\n').unwrap_or((text, ""));
+    let text = decode(&bytes).map_err(|_| invalid(NOT_TEXT))?;
+    let (text, rest) = text.split_once('\n').unwrap_or((&text, ""));
     let text = text.strip_suffix('\r').unwrap_or(text);
     if !rest.trim().is_empty() {
         return Err(invalid(

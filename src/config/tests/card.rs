@@ -79,20 +79,20 @@ fn invalid_file_gets_a_fitting_error_and_keeps_its_static_address() {
     let rtf = valid.replace('{', "\\{").replace('}', "\\}");
     let rtf = rtf.replace("\"address\"", "\\'93address\\'94");
     let rtf = format!("{{\\rtf1\\ansi{{\\fonttbl}}\n{rtf}}}");
-    let utf16 = format!("\u{feff}{valid}");
+    let utf16 = format!("\u{feff}{valid},");
     let utf16 = utf16.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let gateway = Some([10, 0, 3, 1].into());
     for (bytes, wanted, gateway) in [
-        (edit("\"10.0.3.9/24\"", "“10.0.3.9/24”"), "curly", gateway),
         (
-            edit("\"a\"", "\"a”"),
-            "column 26: not JSON: a curly",
+            edit("\"10.0.3.9/24\"", "“10.0.3.9/24”"),
+            "straight",
             gateway,
         ),
-        (rtf.into_bytes(), "rich text", gateway),
-        (utf16, "UTF-16", gateway),
-        (edit("}],", "}]"), "a comma", gateway),
-        (edit("\"a\", ", "\"a”\" "), "a comma", gateway),
+        (edit("\"a\"", "\"a”"), "line 1, column", gateway),
+        (rtf.into_bytes(), "plain text", gateway),
+        (utf16, "trailing", gateway),
+        (edit("}],", "}]"), "expected `,`", gateway),
+        (edit("\"a\", ", "\"a”\" "), "expected `,`", gateway),
         (edit("\"peers\"", "\"peer\""), "peer", gateway),
         (
             edit("},\n", "},\n// \"address\": \"off\"\n"),

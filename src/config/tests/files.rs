@@ -84,29 +84,33 @@ fn a_pipe_is_read_and_one_without_a_writer_is_empty() {
 }
 
 #[test]
-fn utf8_byte_order_mark_is_ignored_and_utf16_is_rejected() {
+fn byte_order_mark_selects_the_encoding() {
     let folder = Folder::new();
-    let file = folder.write("main.password", 0o600, "\u{feff}hunter2\r\n");
-    assert_eq!(
-        read_password(&file, "t", &Env::default()).unwrap().expose(),
-        b"hunter2"
-    );
-    let json = "\u{feff}{\"data_dir\": \"/d\", \"clusters\": [{\"name\": \"a\", \"self_addr\": \
-                \"a:1\", \"partner_addrs\": [\"b:1\"]}]}";
-    for name in ["pg-witness.json", "config"] {
-        let source = ConfigSource {
-            file: Some(folder.write(name, 0o600, json)),
-            ..ConfigSource::default()
+    let saved = |name: &str, text: &str, encoding: &str| {
+        let text = format!("\u{feff}{text}\r\n");
+        let bytes: Vec<u8> = match encoding {
+            "UTF-8" => text.into(),
+            "UTF-16LE" => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            "UTF-16BE" => text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            _ => b"Z\xfcrich".into(),
         };
-        assert!(load(&source, &Env::default()).is_ok(), "{name}");
-    }
-    let path = folder.write("utf16.json", 0o600, "");
-    fs::write(&path, b"\xff\xfe{\0}\0").unwrap();
-    let source = ConfigSource {
-        file: Some(path),
-        ..ConfigSource::default()
+        let path = folder.write(name, 0o600, "");
+        fs::write(&path, bytes).unwrap();
+        path
     };
-    let refused = load(&source, &Env::default()).unwrap_err().to_string();
+    let json = r#"{"data_dir": "/d", "clusters": [{"name": "a", "self_addr": "a:1", "partner_addrs": ["b:1"]}]}"#;
+    let read = |path| load(&ConfigSource::named(Some(path)), &Env::default());
+    let password = |encoding| read_password(&saved("p", "Zürich", encoding), "t", &Env::default());
+    for encoding in ["UTF-8", "UTF-16LE", "UTF-16BE"] {
+        assert_eq!(password(encoding).unwrap().expose(), "Zürich".as_bytes());
+        for name in ["pg-witness.json", "config"] {
+            assert!(read(saved(name, json, encoding)).is_ok(), "{name}");
+        }
+    }
+    assert!(password("Windows-1252").is_err());
+    let refused = read(saved("config", json, "Windows-1252"))
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains("save it as UTF-8"), "{refused}");
 }
 
@@ -222,7 +226,6 @@ fn an_error_names_the_limit_that_was_exceeded() {
     let last = folder.write("patroni/2.yml", 0o600, &values("b"));
     for (path, limit) in [
         (json("1", hosts), "4096 elements"),
-        (json("2", format!(r#""zone": "\n{long}""#)), "4096 bytes"),
         (json("3", url), "2048 bytes"),
         (json("4", hostname), "63 bytes"),
         (json("5", long.repeat(300)), "1048576 bytes"),

@@ -113,11 +113,11 @@ fn a_file_that_ends_too_soon_is_refused_at_its_end() {
         ("{\"zone\": \"a\",\n \"data_dir\": \n", "line 2, column 12"),
         (
             "{\"zone\": \"\u{e9}\", \"data_dir\": \"/d}\n",
-            "line 1, column 27",
+            "line 1, column 31",
         ),
     ] {
         let refused = read(text, keys::FILE).err().unwrap().to_string();
-        let expected = format!("t: {place}: not JSON: the file ends");
+        let expected = format!("t: {place}: not JSON: EOF");
         assert!(refused.starts_with(&expected), "{refused}");
     }
 }

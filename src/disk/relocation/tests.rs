@@ -5,21 +5,21 @@ use crate::disk::directory::HARD_STATE;
 const GENERATED: &str = "/var/lib/pg-witness/orders";
 
 /// An appliance in a temporary directory. The content of `hard-state` stands for the last vote.
-struct Appliance {
+struct Card {
     root: tempfile::TempDir,
     clusters: Vec<ClusterConfig>,
 }
 
-impl Appliance {
+impl Card {
     fn new(data_dirs: &[&str]) -> Self {
-        let mut appliance = Self {
+        let mut card = Self {
             root: tempfile::tempdir().unwrap(),
             clusters: Vec::new(),
         };
-        fs::create_dir_all(appliance.path("/data/update")).unwrap();
-        appliance.configure(data_dirs);
-        appliance.reboot();
-        appliance
+        fs::create_dir_all(card.path("/data")).unwrap();
+        card.configure(data_dirs);
+        card.reboot();
+        card
     }
 
     fn configure(&mut self, data_dirs: &[&str]) {
@@ -38,10 +38,13 @@ impl Appliance {
     }
 
     fn path(&self, path: impl AsRef<Path>) -> PathBuf {
-        Relocation::new(self.root.path(), &[]).resolve(path)
+        Appliance {
+            root: self.root.path(),
+        }
+        .resolve(path)
     }
 
-    /// Erases the RAM. PID 1 rolls back a binary that was on trial.
+    /// Erases the RAM.
     fn reboot(&self) {
         for entry in fs::read_dir(self.root.path()).unwrap() {
             let path = entry.unwrap().path();
@@ -51,46 +54,24 @@ impl Appliance {
             }
         }
         fs::create_dir(self.path("/tmp")).unwrap();
-        self.end_trial();
     }
 
-    fn begin_trial(&self) {
-        fs::write(self.path("/data/update/trying"), "").unwrap();
-    }
-
-    fn end_trial(&self) {
-        ignore_missing(fs::remove_file(self.path("/data/update/trying"))).unwrap();
-    }
-
-    /// Returns the directories that an older binary uses.
-    fn start_old(&self) -> Vec<PathBuf> {
+    /// Returns the configured directories.
+    fn in_ram(&self) -> Vec<PathBuf> {
         let directories = self.clusters.iter();
         directories.map(|it| self.path(&it.data_dir)).collect()
     }
 
-    /// Returns the directories that this binary uses.
-    fn start_new(&self) -> Vec<PathBuf> {
-        let mut clusters = self.clusters.clone();
-        let relocation = Relocation::new(self.root.path(), &clusters);
-        relocation.run(&mut clusters).unwrap();
-        let resolve = |it: ClusterConfig| {
-            if it.data_dir.starts_with(self.root.path()) {
-                it.data_dir
-            } else {
-                self.path(it.data_dir)
-            }
+    /// Returns the directories that the witness uses, which a reload must not change.
+    fn start(&self) -> Vec<PathBuf> {
+        let appliance = Appliance {
+            root: self.root.path(),
         };
-        clusters.into_iter().map(resolve).collect()
-    }
-
-    /// Executes the first `count` steps. Returns `false` if there are fewer.
-    fn start_new_and_stop_after(&self, count: usize) -> bool {
-        let relocation = Relocation::new(self.root.path(), &self.clusters);
-        let steps = plan::steps(relocation.found());
-        for step in steps.iter().take(count) {
-            relocation.execute(*step).unwrap();
-        }
-        count <= steps.len()
+        let [mut started, mut reloaded] = [self.clusters.clone(), self.clusters.clone()];
+        appliance.relocate(&mut started).unwrap();
+        appliance.redirect(&mut reloaded);
+        assert_eq!(started, reloaded);
+        started.iter().map(|it| self.path(&it.data_dir)).collect()
     }
 }
 
@@ -126,7 +107,7 @@ fn only_a_directory_in_ram_is_relocated() {
 }
 
 #[test]
-fn vote_survives_the_move_and_a_reboot() {
+fn vote_survives_a_restart_and_a_reboot() {
     for data_dirs in [
         &[GENERATED][..],
         &[
@@ -140,110 +121,54 @@ fn vote_survives_the_move_and_a_reboot() {
         &["/tmp"],
         &["."],
     ] {
-        let appliance = Appliance::new(data_dirs);
-        vote(&appliance.start_old(), "1");
-        appliance.begin_trial();
-        assert_eq!(vote(&appliance.start_new(), "2").unwrap(), "1");
-        appliance.end_trial();
-        assert_eq!(vote(&appliance.start_new(), "3").unwrap(), "2");
-        appliance.reboot();
-        assert_eq!(vote(&appliance.start_new(), "4").unwrap(), "3");
-        // An update of the OS image.
-        appliance.reboot();
-        appliance.begin_trial();
-        assert_eq!(vote(&appliance.start_new(), "5").unwrap(), "4");
+        let card = Card::new(data_dirs);
+        assert_eq!(vote(&card.start(), "1"), None);
+        assert_eq!(vote(&card.start(), "2").unwrap(), "1");
+        card.reboot();
+        assert_eq!(vote(&card.start(), "3").unwrap(), "2");
     }
 }
 
 #[test]
-fn older_binary_continues_with_the_same_state_after_a_rollback() {
-    for data_dirs in [&[GENERATED, "/var/lib/b/c"][..], &["/state"], &["/tmp/a/b"]] {
-        let appliance = Appliance::new(data_dirs);
-        vote(&appliance.start_old(), "1");
-        appliance.begin_trial();
-        vote(&appliance.start_new(), "2");
-        assert_eq!(vote(&appliance.start_old(), "3").unwrap(), "2");
-        assert_eq!(vote(&appliance.start_new(), "4").unwrap(), "3");
-    }
+fn link_of_version_0_9_leads_to_the_same_state() {
+    let card = Card::new(&[GENERATED]);
+    let var = card.path(STORED).join("var");
+    create_folder(&var).unwrap();
+    std::os::unix::fs::symlink(var, card.path("/var")).unwrap();
+    vote(&card.in_ram(), "1");
+    assert_eq!(vote(&card.start(), "2").unwrap(), "1");
+    assert_eq!(vote(&card.in_ram(), "3").unwrap(), "2");
 }
 
 #[test]
-fn older_binary_finds_lost_state_where_no_link_is_possible() {
-    for data_dir in ["/tmp/orders", "/tmp", "."] {
-        let appliance = Appliance::new(&[data_dir]);
-        vote(&appliance.start_old(), "1");
-        appliance.begin_trial();
-        vote(&appliance.start_new(), "2");
-        assert!(appliance.start_old()[0].join(LOST).is_dir());
-        assert_eq!(vote(&appliance.start_old(), "3"), None);
-        assert_eq!(vote(&appliance.start_new(), "4").unwrap(), "3");
-    }
-}
-
-#[test]
-fn interrupted_move_never_leaves_an_outdated_vote() {
-    let both = [false, true];
-    for (loses_power, next_is_os_image) in both.into_iter().flat_map(|a| both.map(|b| (a, b))) {
-        for count in 1.. {
-            let appliance = Appliance::new(&[GENERATED]);
-            // Stored state that is confirmed, and outdated by the time of the move.
-            vote(&appliance.start_new(), "0");
-            appliance.reboot();
-            vote(&appliance.start_old(), "1");
-            appliance.begin_trial();
-            if !appliance.start_new_and_stop_after(count) {
-                break;
-            }
-            if loses_power {
-                appliance.reboot();
-            }
-            let before = vote(&appliance.start_old(), "2");
-            assert!(matches!(before.as_deref(), None | Some("1")), "{count}");
-            if next_is_os_image {
-                appliance.reboot();
-            }
-            appliance.begin_trial();
-            let expected = (!next_is_os_image).then(|| "2".to_owned());
-            assert_eq!(vote(&appliance.start_new(), "3"), expected, "{count}");
-        }
-    }
-}
-
-#[test]
-fn state_of_an_os_image_that_was_rolled_back_is_not_used_by_the_next() {
-    let appliance = Appliance::new(&[GENERATED]);
-    appliance.begin_trial();
-    vote(&appliance.start_new(), "1");
-    appliance.reboot();
-    vote(&appliance.start_old(), "2");
-    appliance.reboot();
-    appliance.begin_trial();
-    let directories = appliance.start_new();
-    assert_eq!(vote(&directories, "3"), None);
-    assert!(directories[0].join(LOST).is_dir());
+fn vote_in_ram_outdates_the_stored_state() {
+    let card = Card::new(&[GENERATED]);
+    vote(&card.start(), "1");
+    vote(&card.in_ram(), "2");
+    assert_eq!(vote(&card.start(), "3").unwrap(), "2");
+    card.reboot();
+    assert_eq!(vote(&card.start(), "4"), None);
 }
 
 #[test]
 fn reverted_edit_of_data_dir_does_not_revive_old_state() {
-    let mut appliance = Appliance::new(&[GENERATED]);
+    let mut card = Card::new(&[GENERATED]);
     for data_dir in [GENERATED, "/data/c1", GENERATED, "/data/c1", GENERATED] {
-        appliance.configure(&[data_dir]);
-        appliance.reboot();
-        assert_eq!(vote(&appliance.start_new(), data_dir), None);
+        card.configure(&[data_dir]);
+        card.reboot();
+        assert_eq!(vote(&card.start(), data_dir), None);
     }
-    appliance.configure(&["/data/relocated/root/var/lib/pg-witness/orders"]);
-    appliance.reboot();
-    assert_eq!(vote(&appliance.start_new(), "next").unwrap(), GENERATED);
+    card.configure(&["/data/relocated/root/var/lib/pg-witness/orders"]);
+    card.reboot();
+    assert_eq!(vote(&card.start(), "next").unwrap(), GENERATED);
 }
 
 #[test]
 fn state_stays_in_ram_if_it_cannot_be_stored() {
-    let appliance = Appliance::new(&[GENERATED]);
-    vote(&appliance.start_old(), "1");
+    let card = Card::new(&[GENERATED]);
     // A directory cannot be created below a file.
-    fs::write(appliance.path(DIRECTORY), "").unwrap();
-    assert_eq!(vote(&appliance.start_new(), "2").unwrap(), "1");
-    assert!(!appliance.path("/var").is_symlink());
+    fs::write(card.path("/data/relocated"), "").unwrap();
+    assert_eq!(card.start(), card.in_ram());
 }
 
 #[test]

@@ -150,9 +150,10 @@ impl Inspection {
     }
 
     /// Returns a member that has committed beyond the newest state, and has not sent its own.
-    fn unsent(&self) -> Option<(&Address, &StatusReply)> {
+    fn unsent(&self) -> Option<&Address> {
         let furthest = self.replies().max_by_key(|(_, it)| it.commit_idx);
-        furthest.filter(|(_, it)| it.commit_idx > self.newest().last().index.get())
+        let (member, status) = furthest?;
+        (status.commit_idx > self.newest().last().index.get()).then_some(member)
     }
 
     /// Returns a partner that may have another password, and a quorum.
@@ -192,10 +193,10 @@ impl Inspection {
         if let Some(voters) = survey::quorum(&own, &self.hosts()) {
             return Err(Refusal::Quorum(voters));
         }
-        if let Some((member, status)) = self.unsent() {
+        if let Some(member) = self.unsent() {
             return Err(Refusal::NewerState {
                 member: member.clone(),
-                command: config.commands.recover_elsewhere(&status.version),
+                command: config.commands.recover_elsewhere(),
             });
         }
         let partner = self.hangs_up(config).cloned();

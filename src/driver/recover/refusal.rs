@@ -32,8 +32,8 @@ pub enum Refusal {
     NewerState {
         /// The member's address.
         member: Address,
-        /// The command that recovers the group there, unless its release has none.
-        command: Option<String>,
+        /// The command that recovers the group there.
+        command: String,
     },
     /// This partner closes the connection without a reply.
     HangsUp(Address),
@@ -83,13 +83,10 @@ impl fmt::Display for Refusal {
                 "a quorum exists: {}. Run pg-witness on all these hosts, and follow its status. To replace their group nevertheless, stop pg-witness on them first",
                 AddressList(voters)
             ),
-            Self::NewerState { member, command } => {
-                write!(f, "{member} has a newer Raft state, but has not sent it, which release 0.4.0 or earlier cannot do. Upgrade pg-witness there, or stop it to give that state up, and try again")?;
-                command.as_ref().map_or(Ok(()), |command| write!(
-                    f,
-                    ". Alternatively, recover on that host, with the server that is to be the primary as NAME, and then follow the status here. On an appliance, add the line from its status page to pg-witness.json on its SD card. Elsewhere, stop pg-witness, run this command, and start it again: {command}"
-                ))
-            }
+            Self::NewerState { member, command } => write!(
+                f,
+                "{member} has a newer Raft state, but has not sent it. Try again, or stop it to give that state up. Alternatively, recover on that host, with the server that is to be the primary as NAME, and then follow the status here. On an appliance, add the line from its status page to pg-witness.json on its SD card. Elsewhere, stop pg-witness, run this command, and start it again: {command}"
+            ),
             Self::HangsUp(partner) => write!(
                 f,
                 "{partner} closes the connection without a reply, and may have a quorum. Use the same Raft password as that host, stop the program on that port, or correct partner_addrs"

@@ -17,9 +17,8 @@ use crate::raft::types::Members;
 use crate::raft::{checkpoint, local_state};
 use crate::reactor::Instant;
 
-/// How far the new group's first term is above the old one. A member of release 0.3.0 or earlier
-/// knows no generations, but rejects the old group's lower terms. It also rejects a jump above
-/// `TERM_JUMP_MAX`, so a larger value would soon keep it from joining.
+/// How far the new group's first term is above the old one, so that no term of the old group recurs. Members
+/// reject a jump above `TERM_JUMP_MAX`.
 const TERM_JUMP: u64 = 1_000_000;
 
 /// A member's Raft state.

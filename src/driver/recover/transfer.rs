@@ -91,7 +91,7 @@ impl Download {
 }
 
 /// Returns the state of `member`, which must be a pg-witness (H2). Returns `None` if the member does
-/// not send it whole, which no member of release 0.4.0 or earlier does.
+/// not send it whole.
 pub(super) async fn fetch(member: &Address, keys: &[Arc<Key>]) -> Option<SavedState> {
     let download = RefCell::new(Download::default());
     let on_reply = |reply| download.borrow_mut().add(&reply);

@@ -137,6 +137,7 @@ fn all_notes(facts: &Facts, postgresql: &[ScopeAssessment], verdict: &Verdict) -
     all.extend(notes::of_disks(raft));
     all.extend(notes::of_store(raft));
     all.extend(notes::of_pysyncobj(raft));
+    all.extend(notes::of_old_members(raft));
     for assessed in postgresql {
         let mut notes = notes::observe(raft, assessed);
         notes.extend(arming::note(&assessed.scope));

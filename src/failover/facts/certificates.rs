@@ -1,6 +1,6 @@
 //! The certificates at a data node's `etcd3` port, as its member reports them.
 //!
-//! The report travels as JSON in the reply to `status`. Releases that do not know its key ignore it.
+//! The report travels as JSON in the reply to `status`.
 
 use serde::Serialize;
 

@@ -4,6 +4,7 @@
 use pysyncobj::utility::keeps_its_term;
 
 use super::tuning;
+use crate::appliance::update::Version;
 use crate::failover::checks::commits::local_setting;
 use crate::failover::checks::quorum::REPAIR_DNS;
 use crate::failover::checks::{server, write_check};
@@ -17,8 +18,8 @@ use crate::patroni::{Name, SyncMode};
 use crate::probe::transport::Protection;
 use crate::probe::{Health, ProbeAnswer};
 use crate::util::format;
-use crate::util::limits::CLOCK_SKEW_MS_MAX;
 use crate::util::limits::{CLOCK_MIN, KV_BYTES_QUOTA, KV_BYTES_WARN, NOT_REPLICATED_TIME};
+use crate::util::limits::{CLOCK_SKEW_MS_MAX, OLDEST_VERSION};
 
 const SET_OUR_CLOCK: &str =
     "Let this host reach an NTP server; on an appliance, name one in appliance.ntp";
@@ -205,6 +206,30 @@ pub fn of_pysyncobj(raft: &Raft) -> Option<Note> {
         Note::new(Level::Advice, text)
             .with_remedy(Remedy::new(advice, None))
             .about(Topic::OldPysyncobj)
+    })
+}
+
+/// The members whose pg-witness is too old for a group with this version.
+pub fn of_old_members(raft: &Raft) -> Option<Note> {
+    let old = raft.members.iter().filter_map(|member| {
+        let number = member
+            .version
+            .as_deref()?
+            .strip_prefix("pg-witness ")?
+            .split(' ')
+            .next()?;
+        let is_old = number.parse::<Version>().ok()? < OLDEST_VERSION.parse().ok()?;
+        is_old.then(|| format!("{number} on {}", member.host()))
+    });
+    let old = Vec::from_iter(old).join(", ");
+    (!old.is_empty()).then(|| {
+        let text = format!(
+            "This version of pg-witness supports no member before {OLDEST_VERSION}: {old}."
+        );
+        let advice =
+            format!("Upgrade that host to {OLDEST_VERSION} first: see pg-witness help upgrading");
+        let note = Note::new(Level::Alarm, text).about(Topic::OldVersion);
+        note.with_remedy(Remedy::from(advice))
     })
 }
 

@@ -58,6 +58,8 @@ codes! {
         SharedPartner = "shared-partner",
         /// A member's PySyncObj forgets its vote at a restart.
         OldPysyncobj = "old-pysyncobj",
+        /// A member runs a version of pg-witness before 0.9.0.
+        OldVersion = "old-version",
         /// A server's Patroni can lose synchronous commits.
         OldPatroni = "old-patroni",
         /// Commits do not wait for the synchronous standby.

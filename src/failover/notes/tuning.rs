@@ -249,15 +249,12 @@ fn unbounded_archiver(scope: &Scope) -> Option<Note> {
     })
 }
 
-/// The DCS shows only this one of the steps that a cluster of version 0.6.0 needs, so the manual has it last.
 fn promotion_password(scope: &Scope) -> Option<Note> {
     let config = &scope.config;
     (config.check_timeline && config.recovery.local_login == LocalLogin::Password).then(|| {
         let text = "If the replication role's password changes or expires, no standby is promoted.";
-        let advice = "Admit Patroni's local login by peer authentication. Such a cluster usually \
-                      needs four more steps: exclude PostgreSQL from automatic updates, install all \
-                      locales, let Patroni wait for its volumes, and give pg_rewind its own role. \
-                      For the commands, see version 0.6.0 in pg-witness help catching-up";
+        let advice = "Use peer authentication for Patroni's local login: run the commands in pg-witness help \
+                      promoting-without-a-password";
         note(Topic::PromotionNeedsPassword, text, advice.into())
     })
 }

@@ -17,7 +17,7 @@ pub(crate) fn locked(case: Case, member: &str, seconds: u64) -> Assessment {
     facts.maintenance.lock = Some(HeldLock {
         member: member.into(),
         duration: Duration::from_secs(seconds),
-        write: Some(0),
+        write: 0,
         ..HeldLock::default()
     });
     evaluate(facts, &mut History::default(), Instant::now())
@@ -124,25 +124,6 @@ fn only_the_absence_of_the_lock_holder_is_excused() {
 }
 
 #[test]
-fn renewals_of_version_0_8_do_not_prolong_the_excuse() {
-    let (mut history, start) = (History::default(), Instant::now());
-    let mut is_excused = |minute: u64, is_held: bool| {
-        let mut facts = without_standby(|_| ()).facts();
-        facts.maintenance.lock = is_held.then(|| HeldLock {
-            member: STANDBY.into(),
-            ..HeldLock::default()
-        });
-        let now = start + Duration::from_secs(60 * minute);
-        evaluate(facts, &mut history, now).failover.is_excused
-    };
-    let steps = [(0, true), (30, true), (31, true), (32, false), (33, true)];
-    assert_eq!(
-        steps.map(|(minute, is_held)| is_excused(minute, is_held)),
-        [true, true, false, false, true]
-    );
-}
-
-#[test]
 fn failed_run_is_an_alarm_that_leaves_the_verdict() {
     for is_incomplete in [false, true] {
         let mut facts = Case::healthy().facts();
@@ -173,7 +154,7 @@ fn with_lock_of_b(case: Case, is_returning: bool) -> Facts {
         server: Some("b".into()),
         is_returning,
         duration: Duration::from_secs(300),
-        write: Some(0),
+        write: 0,
     });
     facts
 }

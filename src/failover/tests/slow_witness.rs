@@ -54,18 +54,6 @@ fn link_and_disk_of_the_primary_add_nothing() {
 }
 
 #[test]
-fn witness_of_an_older_release_adds_only_its_round_trips() {
-    let cluster = Timeline::armed(0).assess(31, |case| {
-        slow_down(case, 300, 500);
-        case.raft.members[WITNESS].latencies = Default::default();
-    });
-    assert_eq!(
-        cluster.postgresql[0].fast_failover.sentence,
-        "About 7 s: fast failover is armed. That includes 3 s for slow replies from 10.0.0.9:5010 (round trip 300 ms)."
-    );
-}
-
-#[test]
 fn jitter_does_not_change_the_estimate() {
     let mut timeline = Timeline::armed(STANDBY);
     let seconds =

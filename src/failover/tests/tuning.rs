@@ -201,7 +201,7 @@ fn catch_up_script_is_named_until_it_has_run_on_each_server() {
         ("admins root postgres", "null", ""),
     ] {
         let mut case = Case::healthy();
-        case.raft.members[0].version = Some("pg-witness 0.7.0 (etcd3)".into());
+        case.raft.members[0].version = Some("pg-witness 0.9.0 (etcd3)".into());
         let config = format!(
             r#"{{"pg_witness_catch_up": {record}, "postgresql": {{"pg_ident": ["{map}"]}}}}"#
         );
@@ -238,7 +238,7 @@ fn runbook_of_the_key_is_named_until_all_members_have_finished() {
         ("admins root postgres", "null", None),
     ] {
         let mut case = Case::healthy();
-        case.raft.members[0].version = Some("pg-witness 0.7.0 (etcd3)".into());
+        case.raft.members[0].version = Some("pg-witness 0.9.0 (etcd3)".into());
         let config = format!(
             r#"{{"pg_witness_catch_up": {record}, "postgresql": {{"pg_ident": ["{map}"]}}}}"#
         );
@@ -331,5 +331,22 @@ fn rewind_slot_is_stuck_if_it_stays_far_behind_a_current_standby() {
             alarms.any(|it| it.is_about(Topic::RewindSlotStuck))
         });
         assert_eq!(alarms, [false, is_stuck], "{parameters}, {retained_mb:?}");
+    }
+}
+
+#[test]
+fn member_before_the_floor_is_an_alarm() {
+    for (version, is_old) in [
+        ("0.8.0 (etcd3)", true),
+        ("0.9.0", false),
+        ("0.10.0 (etcd3)", false),
+    ] {
+        let mut case = Case::healthy();
+        case.raft.members[0].version = Some(format!("pg-witness {version}"));
+        let has_alarm = case
+            .judged()
+            .alarms()
+            .any(|it| it.is_about(Topic::OldVersion));
+        assert_eq!(has_alarm, is_old, "{version}");
     }
 }

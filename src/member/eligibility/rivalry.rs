@@ -54,7 +54,7 @@ impl GroupPrimaries {
     }
 }
 
-/// One of the two groups. Release 0.4.0 reports no primaries.
+/// One of the two groups.
 #[derive(Debug, Clone, Default)]
 pub struct Group {
     /// The generation of its log.

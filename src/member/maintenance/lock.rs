@@ -1,7 +1,7 @@
 //! The lock that lets only one host of a cluster install updates at a time: an appliance, or a host that
 //! runs `pg-witness maintain`. It is an expiring key.
 //!
-//! Version 0.8.0 compares and parses the key's value, so all other information is in fields of the record.
+//! A holder compares the key's value, so all other information is in fields of the record.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,7 +129,7 @@ pub(super) fn held(record: Record<'_>, age: Duration) -> Option<HeldLock> {
         is_returning: holder.is_rebooting || record.text(Field::Command) == Some(ENDED),
         server: server.map(Name::from),
         duration: before.unwrap_or_default().saturating_add(age),
-        write: times.map(|(_, written)| written.to_bits()),
+        write: times.map_or(0, |(_, written)| written.to_bits()),
     })
 }
 
@@ -149,9 +149,5 @@ mod tests {
         let lock = held(Record(&write.record(1e9)), seconds(7)).unwrap();
         assert_eq!((&*lock.member, lock.duration), ("a:2222", seconds(607)));
         assert_eq!(lock.server, Some("pg1".into()));
-
-        let of_0_8 = NewRecord::new("a:2222").expiring(1e9, seconds(300)).build();
-        let lock = held(Record(&of_0_8), seconds(7)).unwrap();
-        assert_eq!((lock.duration, lock.write), (seconds(7), None));
     }
 }

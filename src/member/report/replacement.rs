@@ -151,7 +151,6 @@ mod tests {
             is_reloaded: true,
             remaining_step: None,
         };
-        // Version 0.7.0 reports nothing, which reads as this.
         let restarted = PasswordReport::default();
         for (has_started_with_it, is_reloaded, other, expected) in [
             (true, false, Some(&restarted), Some(Password)),

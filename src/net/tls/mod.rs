@@ -7,24 +7,20 @@
 //! Files are read and handshakes are computed on the thread pool: one RSA signature takes longer
 //! on a small Raspberry Pi than a vote may wait.
 //!
-//! `backend` is the only module that uses rustls. Without the Cargo feature `tls`, `absent`
-//! replaces it, and every use of TLS fails with a message.
+//! `backend` is the only module that uses rustls.
 
-#[cfg_attr(not(feature = "tls"), path = "absent.rs")]
 mod backend;
 mod server;
 #[cfg(test)]
-#[cfg(feature = "tls")]
 mod testing;
 #[cfg(test)]
-#[cfg(feature = "tls")]
 mod tests;
 
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 pub(super) use backend::TlsSession;
-#[cfg(all(feature = "tls", feature = "test-hooks"))]
+#[cfg(feature = "test-hooks")]
 pub use backend::check_certificates;
 pub use backend::{clear_peer_warnings, examine, peer_warnings};
 pub use server::{CertificateExpiry, HandshakeQueue, TlsServer};

@@ -114,7 +114,6 @@ impl TlsServer {
 
     /// Uses the files from now on; if they are unusable, the previous ones stay in use. Connections
     /// stay open, unless the new files no longer trust a CA, or begin to require a certificate.
-    #[cfg_attr(not(feature = "tls"), allow(unreachable_code, unused_variables))]
     pub fn install(&self, renewal: TlsRenewal) {
         self.error.replace(renewal.error().cloned());
         let Ok(new) = renewal.0 else { return };

@@ -1,5 +1,5 @@
 //! The record of the package's catch-up script in Patroni's dynamic configuration, which Patroni stores
-//! and ignores. It is outside the section `pg_witness`, in which version 0.7.0 rejects an unknown key.
+//! and ignores.
 
 use super::IDENT_MAP;
 use crate::util::json::Object;

@@ -190,10 +190,8 @@ pub(super) async fn negotiate(
     deadline: Instant,
     on_response: &dyn Fn(),
 ) -> Result<SslNegotiation, ProbeAnswer> {
-    // A binary without TLS must not make a server that offers it log a failed handshake.
-    let is_pointless = !cfg!(feature = "tls") && transport == ProbeTransport::TlsIfOffered;
     let forget_certificate = || options.certificates.borrow_mut().postgresql = None;
-    if transport == ProbeTransport::Plain || is_pointless {
+    if transport == ProbeTransport::Plain {
         // With `prefer`, plain text is a fallback, and the server still has its certificate.
         if options.sslmode != SslMode::Prefer {
             forget_certificate();

@@ -27,7 +27,7 @@ pub(super) struct WatcherJson<'a> {
     start_cause: Option<StartCause>,
     stalled: Option<&'a str>,
     alarms: Vec<NoteJson<'a>>,
-    notes: Vec<&'a String>,
+    notes: &'a [String],
     memory_bytes: Option<u64>,
     cpu_ms: Option<u64>,
     open_files: Option<u64>,
@@ -37,8 +37,6 @@ pub(super) struct WatcherJson<'a> {
 
 impl<'a> WatcherJson<'a> {
     pub(super) fn of(watcher: &'a Watcher) -> Self {
-        // `notes` has had the refusal of a reload since before `alarms` existed.
-        let texts = watcher.listed_alarms().map(|it| &it.text);
         Self {
             version: watcher.version,
             time: &watcher.time,
@@ -46,7 +44,7 @@ impl<'a> WatcherJson<'a> {
             start_cause: watcher.start_cause,
             stalled: watcher.stalled.as_deref(),
             alarms: watcher.listed_alarms().map(NoteJson::of).collect(),
-            notes: texts.chain(&watcher.notes).collect(),
+            notes: &watcher.notes,
             memory_bytes: watcher.memory_bytes,
             cpu_ms: watcher.cpu_ms,
             open_files: watcher.open_files,

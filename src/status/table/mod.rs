@@ -4,13 +4,12 @@
 //! `servers`, `checks`, `raft`, advice, and the `process`. `list` has one line per cluster, and
 //! `views` has the texts of the other commands.
 
+pub use self::layout::Style;
 pub(crate) use self::layout::{Columns, wrap};
-pub use self::layout::{Style, cut};
 #[cfg(test)]
 pub use self::layout::{TABLE_WIDTH, WIDTH};
-pub use self::list::{listed, summary};
+pub use self::list::summary;
 use self::verdict::TimePosition;
-pub use self::verdict::{MARK, marked};
 pub use self::views::{health, members, topology};
 use super::Overview;
 use crate::failover::{Assessment, what_if};

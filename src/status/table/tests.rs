@@ -1,5 +1,6 @@
 //! The text of `status` for given models.
 
+use super::verdict::MARK;
 use super::*;
 use crate::failover::arming::FastFailover;
 use crate::failover::*;

@@ -12,9 +12,6 @@ pub const NOTE_CHARS_MAX: usize = 400;
 /// configuration, takes a few thousand, and 50 for each line of `pg_hba`.
 pub const STATUS_JSON_BYTES_MAX: usize = 512 << 10;
 
-/// Deepest nesting in such a value.
-pub const STATUS_JSON_DEPTH_MAX: usize = 32;
-
 /// Most fields of an object in such a value; Patroni's have some dozen.
 pub const STATUS_JSON_FIELDS_MAX: usize = 1024;
 
@@ -179,3 +176,6 @@ pub const BURST_END_TIME: Duration = Duration::from_secs(10);
 /// The clock skew, in milliseconds, above which the status mentions it: half of the margin between
 /// Patroni's `ttl` and its retries.
 pub const CLOCK_SKEW_MS_MAX: i64 = 5_000;
+
+/// The oldest version of another member, or of an appliance's OS image, with which this version works.
+pub const OLDEST_VERSION: &str = "0.9.0";

@@ -10,7 +10,7 @@ use super::utc::utc;
 use crate::util::text::{escaped, is_harmful};
 
 /// How a record is written.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum LogFormat {
     /// Time, level and message.
     #[default]

@@ -20,7 +20,6 @@ use crate::reactor;
 
 mod format;
 pub(crate) mod ring;
-mod target;
 pub(crate) mod throttle;
 mod utc;
 
@@ -122,7 +121,7 @@ pub fn start(level: LevelFilter) {
             let entry = LogLine {
                 time: reactor::wall_clock(),
                 level: record.level(),
-                target: &target::of(record.target()),
+                target: record.target(),
                 cluster,
                 message,
             };

@@ -249,7 +249,7 @@ def test_restart_ends_although_the_storage_hangs(s):
     def await_command(command):
         await_that(lambda: s.query(primary, "SHOW archive_command") == command, 60, command, every_s=1)
 
-    # The status advises the limit to a cluster with the command of version 0.6.0.
+    # The status advises the limit to a cluster whose command has none.
     unbounded = bounded[bounded.index("pgbackrest") :]
     s.configure({"postgresql": {"parameters": {"archive_command": unbounded}}})
     await_command(unbounded)

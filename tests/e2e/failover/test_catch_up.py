@@ -123,7 +123,7 @@ def test_converted_cluster_gets_the_wrapper_despite_interruptions(s):
         node.host.shell("rm /etc/patroni/memory.conf /etc/patroni/postgres")
     layouts.start_converted(s)
     primary, standby = upgrade(s)
-    assert not any("bin_name" in it.settings()["postgresql"] for it in s.nodes.values())
+    assert not any("postgres" in it.settings()["postgresql"]["bin_name"] for it in s.nodes.values())
     began, before, settings = clock.now(), postmasters(s), dynamic(s)["postgresql"]
     shell(standby, "mkdir /var/lib/interrupting")
     for name in ("cp", "mv", "pg-witness", "patronictl", "runuser"):

@@ -3,7 +3,7 @@
 import json
 import subprocess
 
-from contract import built
+from contract import built, releases
 from framework.certificates import Authority
 from framework.patroni import faults, replacement
 from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
@@ -78,7 +78,7 @@ class Released(Addon):
     """The files of 0.9.0."""
 
     def adjust_command(self, command):
-        command[0] = str(built.program("cbb3fb9"))
+        command[0] = str(built.program(releases.LATEST))
 
 
 @scenario(

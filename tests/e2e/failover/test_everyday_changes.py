@@ -1,7 +1,6 @@
-"""everyday-changes.md, and the steps that give a cluster of version 0.6.0 the present logins, executed from their own lines."""
+"""everyday-changes.md, and the steps for a promotion without a password, executed from their own lines."""
 
 import pytest
-from contract import built
 from framework import paths
 from framework.patroni import layouts
 from framework.patroni.administration import (
@@ -15,8 +14,8 @@ from framework.patroni.administration import (
     sql,
 )
 from framework.patroni.cluster import await_that
-from framework.patroni.options import LIGHT, Addon
-from framework.patroni.runbook import CATCHING_UP, CommandFailed, Runbook
+from framework.patroni.options import LIGHT
+from framework.patroni.runbook import CommandFailed, Runbook
 from framework.patroni.scenario import scenario
 
 STARTED = "SELECT pg_postmaster_start_time()"
@@ -101,32 +100,28 @@ def test_conversion_keeps_the_ident_maps(s):
     assert {sql(node, MAPS) for node in s.nodes.values()} == {"admins patroni_local"}
 
 
-class GeneratedByRelease(Addon):
-    def adjust_command(self, command):
-        command[0] = str(built.program("9ed3732"))
-
-
-@scenario(**LIGHT, addons=(GeneratedByRelease,))
-def test_older_cluster_catches_up_and_keeps_the_ident_maps(s):
+@scenario(**LIGHT)
+def test_local_login_loses_its_password_and_keeps_the_ident_maps(s):
     def book(after):
-        made = Runbook(s, "older-versions.md", CATCHING_UP, words={"runuser": "yes REWIND_PASSWORD | runuser"})
+        made = Runbook(s, "manual-setup.md", "Promoting without a password")
         made.skip(through=after)
         return made
 
+    records = s.configure({"loop_wait": s.timing["loop_wait"]})["postgresql"]["pg_hba"]
+    records = [it.replace("peer map=patroni_local", "scram-sha-256") for it in records]
+    s.apply({"postgresql": {"pg_hba": records, "pg_ident": None}})
+    await_status(s, "help promoting-without-a-password", options="-v")
     for name, node in s.nodes.items():
-        # The test has reformatted the file in order to change its bootstrap section.
-        node.config.write_text((s.generated / name / "patroni.yml").read_text())
-        shell(node, rf"""printf '%s\r\n' 'of_{name} \' '"/^(.*): é$" \1 # ours' >> $PGCONF/pg_ident.conf""")
-    await_status(s, "help catching-up", options="-v")
+        await_that(lambda it=node: "patroni_local" not in shell(it, "cat $PGCONF/pg_hba.conf"), 30, "the records")
+        shell(node, rf"""printf '%s\r\n' 'of_{name} \' '"/^(.*): é$" \1 # ours' > $PGCONF/pg_ident.conf""")
     before = s.patronictl("show-config")
-    for after in (6, 8):
+    for after in (1, 3):
         with pytest.raises(CommandFailed):
             book(after).run()
     assert s.patronictl("show-config") == before, "a step has acted before its prerequisite"
-    # These hosts have no apt. The steps after the creation of the role can be repeated.
-    book(after=1).run()
-    book(after=3).run()
-    await_status(s, "help catching-up", is_present=False, options="-v")
+    for _ in range(2):
+        book(after=0).run()
+    await_status(s, "help promoting-without-a-password", is_present=False, options="-v")
     assert not s.was_demoted()
     fail_over_without_passwords(s, "replicator")
-    assert {sql(node, MAPS) for node in s.nodes.values()} == {"of_pg1 of_pg2 patroni_local"}
+    assert {sql(node, MAPS) for node in s.nodes.values()} == {"of_pg1 of_pg2 patroni_login"}

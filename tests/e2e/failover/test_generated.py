@@ -7,7 +7,6 @@ import shlex
 import time
 from typing import Any
 
-from contract import built
 from framework import clock, paths
 from framework.patroni.cluster import Cluster, await_that
 from framework.patroni.early_release import await_reason, hosts, releases
@@ -16,11 +15,9 @@ from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from framework.patroni.installation import PROXY_PORT, copy_companions
 from framework.patroni.node import STORE_PORT, Node
 from framework.patroni.options import OLDEST, Addon
-from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import rotate, scenario
 from framework.patroni.trouble import NOTICE_S, cluster, offers, page, paste
 from framework.process import Process
-from framework.witness import WITHOUT_PASSWORDS
 
 AS_NOBODY = "setpriv --reuid nobody --regid nogroup --clear-groups"
 #: Longer than the generated `wal_sender_timeout`.
@@ -126,35 +123,6 @@ def test_local_user_changes_nothing(s: Cluster) -> None:
     s.patronictl("edit-config", "--force", "-s", "changed_by=root")
     assert dynamic_configuration(s) == {**before, "changed_by": "root"}
     assert s.patronictl("reload", "--force", SCOPE).count("Reload request received") == 2
-
-
-class GeneratedByOldRelease(Addon):
-    """The files of version 0.3.0, with the current binary."""
-
-    def adjust_command(self, command: list[str]) -> None:
-        command[0] = str(built.program("5f2e40f"))
-
-    def install(self) -> None:
-        # Those files have no login, without which the current binary forms no group.
-        for node in self.cluster.nodes.values():
-            node.store_command = [*WITHOUT_PASSWORDS, *node.store_command]
-
-
-@scenario(addons=(GeneratedByOldRelease,))
-def test_runbook_update_generated_cluster(s: Cluster) -> None:
-    primary = s.await_well()
-    for name, node in s.nodes.items():
-        # The test has reformatted the file in order to change its bootstrap section.
-        node.config.write_text((s.generated / name / "patroni.yml").read_text())
-    runbook = Runbook(s, "older-versions.md", "Updating a cluster that version 0.3.0 generated")
-    runbook.run()
-    runbook.follow_link("older-versions.md", "Updating a cluster that version 0.5.0 or earlier generated")
-    assert runbook.report()["writes_s"] == 0
-    await_that(lambda: not offers(cluster(s), advice=True), NOTICE_S, lambda: page(s, "status.txt?verbose"), every_s=1)
-    test_local_user_changes_nothing(s)
-    assert s.await_well() is primary and not primary.demotions()
-    assert s.proxied.longest_silence_s(s.began) < 1
-    outlast_dcs_outage(s, primary)
 
 
 @scenario(patroni=rotate(OLDEST, "3.3.7"))

@@ -9,7 +9,6 @@ from contextlib import suppress
 
 import psycopg
 import pytest
-from contract import built
 from framework import clock, paths
 from framework.patroni import early_release, layouts
 from framework.patroni.administration import README, await_status, shell, sql, status
@@ -237,7 +236,7 @@ def run_hook(s, node):
 def test_failures_of_the_hook_cancel_no_promotion(s):
     standins = {
         "missing": None,
-        "older": built.program("1e39dfb").read_bytes(),
+        "failing": b"#!/bin/sh\nexit 64\n",
         "hung": b"#!/bin/sh\nsleep 700\n",
     }
     for kind, content in standins.items():

@@ -3,7 +3,6 @@
 import re
 
 import pytest
-from contract import built
 from framework import clock
 from framework.patroni import advice, layouts
 from framework.patroni.advice import status as _status
@@ -115,32 +114,6 @@ def test_newest_state_is_on_the_witness(s, speed_limit):
     advice.reset(book, s.witness)
     standby.start()
     _finish(s, book, primary, configuration, speed_limit)
-
-
-@scenario(**LIGHT)
-def test_witness_of_release_0_4_0_cannot_send_its_state(s):
-    book, primary, standby = Runbook(s, PAGE, "Loss of quorum"), s.primary(), s.standby()
-    s.witness.stop()
-    s.witness.host.shell(f"install {built.program('c664ed1a')} /usr/local/bin/pg-witness")
-    s.witness.start()
-    _await_well_after_restart(s)
-    # A Raft leader would copy its log to the empty member.
-    s.give_raft_to(standby.name)
-    configuration = _change_configuration(s)
-    for node in (standby, primary):
-        _lose_state(node)
-    primary.start()
-    _await_started(s, primary)
-    refused = primary.host.shell(f"pg-witness recover {SCOPE}", check=False)
-    assert refused.returncode == 1 and "has not sent it" in refused.stderr, refused
-    advice.while_stopped(
-        book, s.witness, re.search(r"pg-witness recover --.*", refused.stderr)[0].replace("NAME", primary.name)
-    )
-    _await_primary(s, primary)
-    standby.start()
-    book.skip()
-    book.report()
-    assert s.patronictl("show-config") == configuration
 
 
 @scenario(production=True, **LIGHT)

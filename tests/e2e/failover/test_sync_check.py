@@ -5,7 +5,6 @@ import re
 from contextlib import ExitStack, contextmanager
 
 import pytest
-from contract import built
 from framework import clock, paths
 from framework.patroni import early_release, faults, judgement
 from framework.patroni.administration import change_password
@@ -74,23 +73,6 @@ def test_standby_becomes_synchronous_only_when_commits_wait(s, mode):
         await_status(s, PENDING)
         await_status(s, "no failover or switchover")
         await_refusals(primary, 1)
-        assert not recorded_standby(s)
-    await_status(s, "(in sync) takes over")
-    s.await_unchanged(primary)
-
-
-@scenario(**LIGHT)
-def test_primary_enforces_the_check_beside_members_of_release_0_4_0(s):
-    primary = s.primary()
-    for member in (s.standby(), s.witness):
-        member.store.stop()
-        member.host.shell(f"install {built.program('c664ed1a')} /usr/local/bin/pg-witness")
-        s.edit(member, lambda config: config.get("probe", {}).pop("sync_check", None))
-        member.store.start()
-        await_that(member.votes, 60, s.describe)
-    s.give_raft_to("witness")
-    with rejoining_during_a_checkpoint(s):
-        await_refusals(primary, 2)
         assert not recorded_standby(s)
     await_status(s, "(in sync) takes over")
     s.await_unchanged(primary)

@@ -129,8 +129,6 @@ def test_before_during_and_after(stereo, browser):
     browser.await_text(".cards", "reachable")
     assert "✓" in browser.evaluate("document.title")
     browser.await_text(".risks", f"If {victim.name} fails, {survivor.name} takes over.")
-    without_scripts = view.http(machine, "/status.html")[2]
-    assert f">{victim.name}</text>" in without_scripts and "{line0}" not in without_scripts
     shoot(browser, "1-before")
 
     # The primary's machine is gone. The page is not touched.

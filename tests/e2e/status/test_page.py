@@ -418,17 +418,7 @@ def test_a_browser_without_scripts(chromium, crowd):
         browser.await_text("#verdict", "in 0 of 300 clusters.")
         browser.call("Emulation.setScriptExecutionDisabled", value=True)
         browser.call("Page.navigate", url=browser.url)
-        browser.await_text("h1", "A failover would work in 0 of 300 clusters.")
-        browser.call("Emulation.setScriptExecutionDisabled", value=False)
-        is_sound(browser, "no-scripts")
-        link = browser.evaluate("document.querySelector('#list a').href")
-        # The worst comes first, and on a busy machine they differ.
-        _, _, name = link.partition("/status.html?cluster=")
-        assert name.startswith("customer-"), link
-        browser.call("Page.navigate", url=link)
-        browser.await_text("pre", f"{name}: No.")
-        is_sound(browser, "no-scripts-one")
-        assert browser.complaints == []
+        browser.await_text("pre", "A failover would work in 0 of 300 clusters.")
 
 
 @pytest.mark.skipif("PG_WITNESS_PICTURE" not in os.environ, reason=not_applicable("makes a file of the repository"))

@@ -3,7 +3,7 @@
 A runbook is a section with numbered steps. The paragraph before each block of commands decides how it runs:
 
 * "on `pg1`" or "on `SURVIVOR` and `WITNESS`" names the hosts, in order. Without that, the previous hosts apply.
-* With the word "until", the block is repeated until it succeeds.
+* "Repeat this", "repeat these" or "repeat the command" marks a block that is repeated until it succeeds.
 
 Commands run as root in `sh -e`. `systemctl` and `systemd-run` start, stop and reload the programs of the test."""
 
@@ -28,8 +28,6 @@ EXAMPLE_ADDRESSES = {"pg1": "10.0.1.1", "pg2": "10.0.2.1", "witness": "10.0.3.9"
 #: The roles by which a runbook may name those hosts instead.
 ROLES = {"PRIMARY": "pg1", "SURVIVOR": "pg1", "STANDBY": "pg2", "OTHER_SERVER": "pg2", "WITNESS": "witness"}
 LIMIT_S = 150
-#: The heading in older-versions.md of the steps that give a cluster of version 0.6.0 the present settings.
-CATCHING_UP = "Updating a cluster that version 0.6.0 or earlier generated"
 
 
 @dataclass(frozen=True)
@@ -66,7 +64,7 @@ def blocks(page: str, heading: str) -> list[Block]:
                 Block(
                     int(number),
                     hosts,
-                    bool(re.search(r"\buntil\b", prose)),
+                    bool(re.search(r"\b[Rr]epeat (this(?! step)|these|the command)\b", prose)),
                     textwrap.dedent(paragraph).replace("\\\n", "").splitlines(),
                 )
             )

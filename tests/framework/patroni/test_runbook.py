@@ -4,7 +4,7 @@ import ast
 import importlib
 
 from framework import paths
-from framework.patroni.runbook import CATCHING_UP, blocks
+from framework.patroni.runbook import blocks
 
 TESTS = paths.ROOT / "tests"
 #: The functions that take a heading, each with its default page.
@@ -31,5 +31,5 @@ def sections_in(file):
 def test_every_runbook_that_a_test_names_has_steps_with_hosts():
     files = (file for part in ("e2e", "framework", "release") for file in (TESTS / part).rglob("*.py"))
     sections = {section for file in files for section in sections_in(file)}
-    assert ("older-versions.md", CATCHING_UP) in sections
+    assert ("backups.md", "Setting up pgBackRest") in sections
     assert [section for section in sorted(sections) if not blocks(*section)] == []

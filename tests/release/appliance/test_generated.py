@@ -58,4 +58,4 @@ def test_syntax_error_is_shown_at_the_static_address(wired, tmp_path):
     text = (tmp_path / "orders/witness/pg-witness.json").read_text()
     insert(wired.witness.image, "pg-witness.json", re.sub(r'"(.*?)"', r"“\1”", text))
     wired.witness.start()
-    await_that(lambda: "a curly quote" in str(wired.witness.notes()), BOOT_LIMIT_S, wired.witness.output, every_s=1)
+    await_that(lambda: "straight double" in str(wired.witness.notes()), BOOT_LIMIT_S, wired.witness.output, every_s=1)

@@ -200,7 +200,7 @@ def test_nothing_but_raft_and_the_page_is_open(wired):
     witness.configure(appliance={"address": f"{Wire.guest}/24", "address6": f"{Wire.guest6}/64"})
     witness.start()
     witness.await_status()
-    for address, expected in ((Wire.guest, {2222, 8010, PAGE}), (Wire.guest6, {8010, PAGE})):
+    for address, expected in ((Wire.guest, {2222, PAGE}), (Wire.guest6, {PAGE})):
         assert set(open_ports(wired.machine, address)) == expected
     # FAT hides the password from all but the witness, and the page does not say it.
     assert witness.notes()

@@ -7,31 +7,27 @@ import subprocess
 
 import pytest
 from contract import built
+from contract.releases import LATEST
 from framework.network import Network
 from framework.paths import pg_witness
 from framework.process import await_that
 from kit import build
 from kit.common import target
 
-from release.appliance.disk import SECTOR, Disk
 from release.appliance.guest import (
     BOOT_LIMIT_S,
     BootedCluster,
     Wire,
     copy_onto_card,
-    data_offset,
     insert,
     on,
 )
-from release.appliance.updates import ENDS, HURRY, made, program, push, writing
+from release.appliance.updates import ENDS, made, program, push
 
 pytestmark = pytest.mark.timeout(1800)
 
-#: The release that introduced `new-cluster`. Its appliance keeps the state of the generated file in RAM.
-RELEASE = "5f2e40f"
 SECOND_HOST = "10.78.0.2"
 ADDRESS = f"PG_WITNESS_ADDRESS={Wire.guest}/24"
-STORED = "storing the Raft state on the data partition"
 
 
 def generate(cluster, binary):
@@ -58,7 +54,7 @@ def power_on(cluster, words):
 
 
 def offer(witness, file):
-    """Copies a signed binary to the card. With its state in RAM, a released binary cannot receive one."""
+    """Copies a signed binary to the card."""
     copy_onto_card(witness.image, file, f"{file}.minisig")
 
 
@@ -100,9 +96,9 @@ def released(tmp_path, key):
     """A released appliance that is powered off. Its generated file also has a key for updates."""
     with (
         Network("moved") as network,
-        BootedCluster(tmp_path, network, "virt", built.card(RELEASE), link=Wire) as cluster,
+        BootedCluster(tmp_path, network, "virt", built.card(LATEST), link=Wire) as cluster,
     ):
-        settings = json.loads(generate(cluster, built.program(RELEASE)))
+        settings = json.loads(generate(cluster, built.program(LATEST)))
         settings["appliance"] = {"update_keys": [key.public]}
         insert(cluster.witness.image, "pg-witness.json", json.dumps(settings))
         yield cluster
@@ -119,14 +115,19 @@ def test_released_binary_has_the_last_vote_after_a_rollback(released, key, tmp_p
     power_on(released, f"PG_WITNESS_HURRY=5 {renamed}=45000")
     released.settle()
     released.lead(released.a)
-    witness.await_line(STORED)
+    witness.await_line("sandbox: complete", times=2)
     released.settle()
 
     released.a.kill()
     released.lead(released.b)
     released.must_write(released.b, "/on-trial", limit_s=60)
     term = max(
-        map(int, re.findall(rf"voted for {released.b.address} in term (\d+)", witness.output().split(STORED)[1]))
+        map(
+            int,
+            re.findall(
+                rf"voted for {released.b.address} in term (\d+)", witness.output().split("sandbox: complete")[2]
+            ),
+        )
     )
     assert witness.output().count("sandbox: complete") == 2, "the trial ended before the vote"
 
@@ -137,47 +138,11 @@ def test_released_binary_has_the_last_vote_after_a_rollback(released, key, tmp_p
         witness.output,
     )
     assert int(found[1]) >= term
-    assert witness.output().count(STORED) == witness.output().count("no state in") == 1
+    assert witness.output().count("no state in") == 1
     released.release()
     released.settle([released.b, witness])
     released.must_write(released.b, "/rolled-back", limit_s=60)
 
-    # After a reboot the released binary uses the RAM again, and does not find the stored state.
-    witness.kill()
-    witness.start(ADDRESS)
-    witness.await_line("no state in", times=2)
-
-
-@pytest.mark.timeout(3600)
-def test_power_cut_during_the_move_and_a_second_update(released, key, dice, tmp_path):
-    witness, binary = released.witness, build.trial(target("aarch64")).read_bytes()
-    offer(witness, made(tmp_path, key, "91.0.0", binary))
-    disk = Disk(witness.image, tmp_path / "nbd")
-    witness.drive = disk.url
-    try:
-        # The update starts soon after the witness votes, so a wait for the cluster to settle could outlast it.
-        power_on(released, HURRY)
-        witness.await_line("Version 91.0.0 is on trial")
-        # The released binary has stopped, and nothing but the move is flushed now.
-        disk.arm(1, at_flush=True)
-        assert disk.dark.wait(BOOT_LIMIT_S), witness.output()
-        witness.kill()
-        assert STORED not in witness.output(), "the move had ended before the power cut"
-        # The released init process loses the partition if the superblock is torn; see "Older appliances" in the manual.
-        superblock = data_offset(witness.image) + 2 * SECTOR
-        disk.cut(dice, keep=0.5, never_torn_at=superblock + SECTOR)
-    finally:
-        disk.close()
-
-    witness.image.write_bytes(disk.durable)
-    witness.drive = None
-    subprocess.run(["mdel", "-i", f"{witness.image}@@1M", "::/pg-witness-91*"], check=True)
-    second = made(tmp_path, key, "92.0.0", binary)
-    subprocess.run(["mcopy", "-i", f"{witness.image}@@1M", second, f"{second}.minisig", "::/"], check=True)
-    witness.start(f"{ADDRESS} {HURRY}")
-    witness.await_line("the machine was restarted while it was on trial")
-    witness.await_line("no state in", times=2)
-    with writing(released):
-        witness.await_line("version 92.0.0 is kept")
-    assert re.search(r"state found.*, a voter", last_boot(witness).split(STORED)[1])
+    released.a.start()
+    released.settle()
     assert_quorum_after_a_power_cut_of_all_hosts(released)

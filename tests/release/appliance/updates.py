@@ -62,15 +62,15 @@ def wired_board(key):
     return {"address": f"{Wire.guest}/24", "update_keys": [key.public], "update_from": f"http://{Wire.host}:{WEB_PORT}"}
 
 
-def push(cluster, file, refused=None, may_be_silent=False):
+def push(cluster, file, refused=None):
     """As an operator does, from a data node. `refused`: how the reason begins, if the board is to refuse it.
-    `may_be_silent`: the card may be too old to answer. Returns what the command prints."""
+    Returns what the command prints."""
     password = cluster.folder / "password"
     password.write_text(cluster.password)
     password.chmod(0o600)
     done = cluster.machine.run(pg_witness(), "update", "push", "--password-file", password, cluster.witness.address,
                                file, check=False, capture_output=True, text=True)
-    if refused and not (may_be_silent and "cannot say here" in done.stdout):
+    if refused:
         assert done.returncode == 1 and f"A new version was refused: {refused}" in done.stderr, done
     else:
         assert done.returncode == 0, done.stderr

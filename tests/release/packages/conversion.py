@@ -12,7 +12,7 @@ from framework.paths import ROOT
 
 from release.packages.deployment import APPLICATION_HOST, Deployment
 from release.packages.engine import Engine
-from release.packages.new_cluster import HOSTS, Case, fresh_hosts, wait
+from release.packages.new_cluster import HOSTS, Case, fresh_hosts
 from release.packages.test_readme import Machine, commands
 
 PAGE = "existing-server.md"
@@ -82,9 +82,6 @@ def generate(d: Deployment, options: str = "", mistakes: Mapping[str, str] | Non
         command = f"./{command} --fast-failover"
     text = pg1.type(f"PGPORT={pg1.port} {command} {options}")
     steps = commands(text)
-    if d.case.generator:
-        # Version 0.5.0 has one step for the second server, which can be repeated.
-        steps.insert(-1, steps[-5])
     *certificates, _watchdog, (prepare,), (on_witness,), (on_pg1,), (restart,), (on_pg2,), _status = steps
     for line in chain(*certificates):
         pg1.type(line)
@@ -99,7 +96,4 @@ def take_over(d: Deployment, plan: Plan) -> None:
     pg1, pg2, witness = d.members
     for host, line in ((pg2, plan.prepare), (witness, plan.on_witness), (pg1, plan.on_pg1)):
         host.type(line)
-    if d.case.generator:
-        # That version's script does not wait for Patroni.
-        wait(d.servers, lambda: re.search("Leader.*running", pg1.type("patronictl list")))
     pg1.type(plan.restart)

@@ -32,8 +32,6 @@ from release.packages.test_readme import LIMIT_S, Machine, story
 
 #: The setup of the README's table, on the system whose HAProxy and Patroni unit need the most from our files.
 DEBIAN_13 = Case(13, "--os debian-13", at_once=True)
-#: The last release whose files had none of the settings for planned work.
-VERSION_0_4 = "c664ed1a"
 APPLICATION_HOST = "10.0.4.1"
 #: A tablespace on a slow file system stands for the dirty buffers of a large server.
 SLOW_DISK, SLOW_BYTES_PER_S, DIRTY_S = "/var/lib/slow", 300_000, 20

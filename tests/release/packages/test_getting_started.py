@@ -79,7 +79,7 @@ def test_page_leads_from_empty_hosts_to_a_rehearsed_failover(engine, today: Path
         primary.power_on()
         rehearse(steps=[5, 6])
         assert d.await_redundancy()[0] is primary and not d.lost_commits()
-        assert "Getting started" in primary.type("zcat /usr/share/man/man7/pg-witness-from-scratch.7.gz")
+        assert "Getting started" in primary.type("zcat /usr/share/man/man7/pg-witness-getting-started.7.gz")
 
         back_up_and_recover_a_table(d)
         repair_user_ids(d)

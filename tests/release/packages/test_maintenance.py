@@ -1,4 +1,4 @@
-"""The runbooks of `upgrading.md` and `maintenance.md`, and the remaining recipes of `clients.md`, on a cluster with TLS that version 0.4.0 has generated."""
+"""The runbooks of `upgrading.md` and `maintenance.md`, and the remaining recipes of `clients.md`, on a cluster with TLS that the latest release has generated."""
 
 import re
 import secrets
@@ -6,16 +6,16 @@ import shlex
 from collections.abc import Iterator
 
 import pytest
+from contract.releases import LATEST
 from framework import clock
 from framework.process import await_that
 
-from release.packages.deployment import VERSION_0_4, Deployment, deployed, journal
+from release.packages.deployment import Deployment, deployed, journal
 from release.packages.new_cluster import (
     PASSWORD,
     PRIMARY,
     VIRTUAL_IP,
     Case,
-    query,
     recipe,
     set_up_keepalived,
     wait,
@@ -24,7 +24,7 @@ from release.packages.test_readme import Machine
 
 pytestmark = pytest.mark.timeout(1200)
 
-CASE = Case(12, "--tls --stall-failover", at_once=True, generator=VERSION_0_4)
+CASE = Case(12, "--tls --stall-failover", at_once=True, generator=LATEST)
 #: For each password, a pattern that finds it in the configuration files. Three of them belong to roles.
 ROLES = {
     "postgres": r'username: postgres\s+password: "(\w+)"',
@@ -37,23 +37,9 @@ SERVICES = {
 }
 
 
-def update(d: Deployment) -> None:
-    primary, standby = d.await_redundancy()
-    assert "pg-witness" not in primary.type("systemctl show -p ExecStop patroni"), (
-        "the package must not change Patroni's unit"
-    )
-    d.follow(
-        "Updating a cluster that version 0.4.0 or earlier generated",
-        {"PRIMARY": primary, "STANDBY": standby, "APPLICATION_HOST": d.outside},
-        page="older-versions.md",
-    )
-    wait(d.members, lambda: query(d.outside, PRIMARY, "SHOW tcp_keepalives_idle") == "10")
-
-
 @pytest.fixture(scope="module")
 def deployment(engine, today, tmp_path_factory) -> Iterator[Deployment]:
     with deployed(engine, CASE, today, tmp_path_factory.mktemp("maintenance")) as made:
-        update(made)
         yield made
 
 

@@ -7,6 +7,7 @@ import secrets
 import shlex
 
 import pytest
+from contract.releases import LATEST
 from e2e.probe.postgres import majors
 from framework import clock
 
@@ -17,7 +18,6 @@ from release.packages.conversion import (
     other_versions,
     take_over,
 )
-from release.packages.deployment import VERSION_0_4
 from release.packages.new_cluster import (
     PASSWORD,
     Case,
@@ -30,12 +30,12 @@ from release.packages.test_readme import commands
 
 pytestmark = pytest.mark.timeout(1800)
 
-CONVERTED, CONVERTED_BY_0_5 = Case(12), Case(13, generator="b52c332")
+CONVERTED, CONVERTED_BY_RELEASE = Case(12), Case(13, generator=LATEST)
 CLUSTERS = {
-    "debian_12_of_0_4": Case(12, "--tls --fast-failover", at_once=True, generator=VERSION_0_4),
-    "debian_13_of_0_5": Case(13, "--os debian-13 --fast-failover", at_once=True, generator="b52c332"),
+    "debian_12_of_release": Case(12, "--tls --fast-failover", at_once=True, generator=LATEST),
+    "debian_13_of_release": Case(13, "--os debian-13 --fast-failover", at_once=True, generator=LATEST),
     "converted": CONVERTED,
-    "converted_by_0_5": CONVERTED_BY_0_5,
+    "converted_by_release": CONVERTED_BY_RELEASE,
 }
 DISKS = "install -d -o postgres /srv/disk /srv/tablespace"
 RECOVERY = "recovery.md"
@@ -74,7 +74,7 @@ def deployment(request, engine, today, tmp_path_factory):
         d.package = today
         if d.case is CONVERTED:
             convert(d)
-        elif d.case is CONVERTED_BY_0_5:
+        elif d.case is CONVERTED_BY_RELEASE:
             install_postgresql(d, 17)
             take_over(d, generate(d))
         else:
@@ -173,7 +173,7 @@ def replace(d, survivor, old, address=None):
             host.put(d.folder / directory / "update.sh", "/root/")
         assert "two surviving hosts" in refusal(new, updates[1])
         for host, line in zip((survivor, third), updates, strict=True):
-            if d.case is CONVERTED_BY_0_5:
+            if d.case is CONVERTED_BY_RELEASE:
                 interrupt(host, line, before="await 120 is_complete")
                 interrupt(host, line, before="restart_and_rejoin")
             host.fetch(line)
@@ -230,7 +230,7 @@ def test_lost_primary_is_replaced(d):
     assert "on a surviving server" in refusal(d.witness, "pg-witness replace-host pg2")
     old.cut_power()
     d.await_promotion(survivor)
-    address = None if d.case is CLUSTERS["debian_13_of_0_5"] else "10.0.5.1"
+    address = None if d.case is CLUSTERS["debian_13_of_release"] else "10.0.5.1"
     with uninterrupted_writes(d, survivor):
         new = replace(d, survivor, old, address)
         if address:
@@ -273,7 +273,6 @@ def test_each_password_of_patroni_changes(d):
 
 def test_quorum_is_recovered_and_the_old_members_return(d):
     hosts = roles(d)
-    d.follow("Updating a cluster that version 0.5.0 or earlier generated", hosts, page="older-versions.md")
     survivor, lost = hosts["SURVIVOR"], (hosts["OTHER_SERVER"], d.witness)
     assert d.follow("Choosing the primary", hosts, page=RECOVERY).count("timeline: 0") == 2
     for host in lost:

@@ -12,7 +12,7 @@ from framework.process import Process, await_that
 
 from kit.build import prepare
 from kit.common import cache, target
-from release import AARCH64_BYTES_MAX, BYTES_MAX
+from release import BYTES_MAX
 
 BOARDS = [pytest.param("x86_64", marks=pytest.mark.smoke), "aarch64", "armv7", "armv6"]
 MACHINES = {"x86_64": "Advanced Micro Devices X86-64", "aarch64": "AArch64", "armv7": "ARM", "armv6": "ARM"}
@@ -39,8 +39,7 @@ def test_is_static_stripped_and_small(built, published, board):
     assert "NEEDED" not in told("readelf", "--dynamic", program)
     sections = told("readelf", "--sections", "--wide", program)
     assert ".symtab" not in sections and ".debug" not in sections
-    limit = AARCH64_BYTES_MAX if board == "aarch64" else BYTES_MAX
-    assert program.stat().st_size <= limit or not (published or board == "x86_64")
+    assert program.stat().st_size <= BYTES_MAX or not (published or board == "x86_64")
     # No path of the machine that built it.
     text = program.read_bytes()
     # A checkout at /pg-witness would match the default directory /etc/pg-witness.

@@ -1,15 +1,15 @@
 """Servers under systemd with different default locales, automatic updates, and a volume that is not mounted."""
 
 import pytest
+from contract.releases import LATEST
 from framework.paths import ROOT
-from framework.patroni.runbook import CATCHING_UP
 
 from release.packages.conversion import APT, empty_hosts
 from release.packages.new_cluster import Case, set_up, wait
 
 pytestmark = pytest.mark.timeout(1800)
 
-CASES = {"new": Case(12, at_once=True), "caught_up": Case(12, "--tls", at_once=True, generator="9ed3732")}
+CASES = {"new": Case(12, at_once=True), "released": Case(12, "--tls", at_once=True, generator=LATEST)}
 LOCALES = {"pg1": "de_DE", "pg2": "sv_SE"}
 HOME = "/var/lib/postgresql"
 
@@ -18,22 +18,13 @@ HOME = "/var/lib/postgresql"
 def d(request, engine, today, tmp_path_factory):
     with empty_hosts(engine, CASES[request.param], today, tmp_path_factory.mktemp("system")) as made:
         for server in made.servers:
-            # Version 0.6.0 needs the same locale on both servers.
-            name = LOCALES["pg1" if made.case.generator else server.name]
+            name = LOCALES[server.name]
             server.type(
                 f"apt update && {APT} locales && echo '{name}.UTF-8 UTF-8' > /etc/locale.gen && locale-gen && "
                 f"update-locale LANG={name}.UTF-8 && systemctl daemon-reexec"
             )
         set_up(made.case, made.members, today, made.folder)
-        primary, standby = made.await_redundancy()
-        if made.case.generator:
-            made.follow(
-                CATCHING_UP,
-                {"PRIMARY": primary, "STANDBY": standby},
-                {"runuser": "yes REWIND_PASSWORD | runuser"},
-                page="older-versions.md",
-            )
-            assert standby.type("grep -c 'sslmode: verify-full' /etc/patroni/config.yml").strip() == "3"
+        made.await_redundancy()
         yield made
 
 

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 
 import pytest
 from e2e.probe.postgres import majors
-from framework.patroni.runbook import CATCHING_UP
 
 from release.packages.conversion import (
     PACKAGED,
@@ -227,8 +226,6 @@ def test_accepted_server_survives_a_power_cut_and_a_new_copy(engine, today, tmp_
         check(pg1)
         pg2.type(plan.on_pg2)
         await_standby(d, pg1)
-        # The manual's installation of all locales must also spare a custom one.
-        d.follow(CATCHING_UP, {"PRIMARY": pg1, "STANDBY": pg2}, steps=[1], page="older-versions.md")
 
         pg1.cut_power()
         d.await_promotion(pg2)

@@ -76,7 +76,7 @@ impl Remote {
         publish(&RemoteState::default());
         let card = Path::new(mounts::BOOT);
         let text = files::read(&card.join(APPLIANCE_KEY_FILE))?;
-        let Some(key) = ApplianceKey::parse(&String::from_utf8_lossy(&text)) else {
+        let Some(key) = ApplianceKey::parse(&pg_witness::util::text::decode_lossy(&text)) else {
             log::warn!("remote administration is off: {APPLIANCE_KEY_FILE} is damaged");
             return None;
         };

@@ -69,7 +69,7 @@ fn find(root: &Path) -> Option<PathBuf> {
     None
 }
 
-/// Returns the beginning of a file. Without its zero bytes, UTF-16 reads as ASCII.
+/// Returns the beginning of a file.
 fn beginning(file: &Path) -> Option<String> {
     let mut bytes = Vec::new();
     File::open(file)
@@ -77,7 +77,7 @@ fn beginning(file: &Path) -> Option<String> {
         .take(READ_BYTES_MAX)
         .read_to_end(&mut bytes)
         .ok()?;
-    Some(String::from_utf8_lossy(&bytes).replace('\0', ""))
+    Some(pg_witness::util::text::decode_lossy(&bytes).to_string())
 }
 
 #[cfg(test)]
@@ -87,11 +87,11 @@ mod tests {
     #[test]
     fn configuration_is_found_by_its_content() {
         const WITNESS: &str = r#"{"clusters": [{"self_addr": "a:1"}]}"#;
-        let utf16 = String::from_iter(WITNESS.chars().flat_map(|it| [it, '\0']));
+        let marked = format!("\u{feff}{WITNESS}");
         for (path, text, is_found) in [
             ("pg-witness (1).json", WITNESS, true),
             ("orders/witness/pg-witness.json", WITNESS, true),
-            ("config.txt", &utf16, true),
+            ("config.txt", &marked, true),
             (
                 "orders/pg1/pg-witness.json",
                 &format!("{WITNESS} etcd3"),

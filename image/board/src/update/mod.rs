@@ -33,7 +33,6 @@ use pg_witness::appliance::update::events::{UpdateEvent, UpdateStep};
 use pg_witness::appliance::update::refused::{REPLACED, RefusedVersions};
 use pg_witness::appliance::update::{self, SignedBinary, Version};
 use pg_witness::config::{ClusterConfig, shown};
-use pg_witness::disk::relocation;
 use pg_witness::failover::VoteState;
 
 use self::offers::Offers;
@@ -404,11 +403,6 @@ impl Updates {
         let version = program.release.version;
         match result {
             Ok(()) => {
-                if program.release.is_system {
-                    // No reboot can return to a binary that keeps its state in RAM.
-                    let directory = Path::new(relocation::DIRECTORY);
-                    let _ = files::remove(directory, &[relocation::PROVISIONAL]);
-                }
                 notes.clear(
                     Topic::Update,
                     &format!("version {version} is kept: it passed its trial"),

@@ -224,7 +224,7 @@ pub(super) fn newest_in(
         name.starts_with("pg-witness-") && name.ends_with(".minisig")
     });
     let offers = signatures.filter_map(|path| {
-        let signature = String::from_utf8(files::read(&path)?).ok()?;
+        let signature = pg_witness::util::text::decode_lossy(&files::read(&path)?);
         let signed = SignedBinary {
             signature: &signature,
             program: &[],

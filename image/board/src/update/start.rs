@@ -65,12 +65,11 @@ impl Updates {
         }
         if updates.system.is_some()
             && let Err(error) = fs::write(update::SYSTEM, Version::of_system().to_string())
-                .and_then(|()| fs::write(update::NAMESAKES, ""))
         {
             log::warn!("update: cannot pass the version of the OS image to the witness: {error}");
         }
-        if let Err(error) = fs::write(update::LEAVES_OUT, "") {
-            log::warn!("update: a site without power will block updates: {error}");
+        if let Err(error) = fs::write(update::SUPPORTED, "") {
+            log::warn!("update: the witness will report this OS image as too old: {error}");
         }
         let tried = updates.tried();
         if let Some(tried) = tried {

@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use super::facts::Facts;
-use crate::cli::new_cluster::args::NewHost;
+use crate::cli::new_cluster::host::NewHost;
 use crate::cli::new_cluster::tls::{OwnCertificate, can_match_names};
 use crate::net::tls::{Issuer, ServerCertificate};
 

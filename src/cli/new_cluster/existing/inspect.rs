@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use super::facts::{DATABASE_QUERY, Facts, SERVER_QUERY};
 use super::{CONFIGURATION_ARCHIVE, ExistingServer, references};
-use crate::cli::new_cluster::args::NewHost;
+use crate::cli::new_cluster::host::NewHost;
 use crate::cli::new_cluster::os::{Distribution, SUPPORTED};
 use crate::net::tls;
 use crate::reactor;
@@ -187,7 +187,7 @@ pub(in crate::cli::new_cluster) fn archive_configuration(
 pub(in crate::cli::new_cluster) fn read(file: &str) -> Result<String, String> {
     let bytes =
         fs::read(file).map_err(|error| format!("cannot read {}: {error}", escaped(file)))?;
-    Ok(String::from_utf8_lossy(&bytes).into())
+    Ok(crate::util::text::decode_lossy(&bytes).to_string())
 }
 
 /// Connects as Patroni will: as `postgres`, over the Unix socket, and without a password.

@@ -2,7 +2,7 @@
 
 use super::facts::{Facts, SERVER_QUERY};
 use super::{certificate, inspect};
-use crate::cli::new_cluster::args::NewHost;
+use crate::cli::new_cluster::host::NewHost;
 use crate::cli::new_cluster::ports::RAFT_PORT;
 use crate::cli::new_cluster::tls::OwnCertificate;
 use crate::config::PatroniAccess;

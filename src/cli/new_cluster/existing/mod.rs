@@ -8,15 +8,15 @@ use std::path::Path;
 use self::facts::Facts;
 use self::hba::SecretFile;
 use super::address::HostAddress;
-use super::args::NewCluster;
-use super::secrets::{ClusterSecrets, REWIND_ROLE, WRITE_CHECK_ROLE};
+use super::secrets::{ClusterSecrets, REWIND_ROLE, SESSIONS_SQL, WRITE_CHECK_ROLE};
 use super::text::only_if;
 use crate::cli::commit_guard;
 use crate::patroni::settings::REWIND_SLOT;
 use crate::probe::privileges_sql;
-use crate::util::text::{escaped, is_harmful};
+use crate::util::text::is_harmful;
 
 mod certificate;
+pub(super) mod conversion;
 pub(super) mod facts;
 pub(in crate::cli) mod hba;
 pub(super) mod inspect;
@@ -88,23 +88,6 @@ pub(super) struct ExistingServer {
     altered: BTreeSet<String>,
     /// The name and value of each setting.
     settings: Vec<(String, String)>,
-}
-
-/// Makes the server with these `facts` the first server. An error has the obstacle and its remedy.
-pub(super) fn convert(cluster: NewCluster, facts: &Facts) -> Result<NewCluster, String> {
-    let mut server = ExistingServer::describe(facts);
-    if let Some(why) = obstacles::first(facts, server.version, &server.config_dir) {
-        return Err(escaped(&why));
-    }
-    let own_certificate =
-        certificate::choose(facts, &cluster.servers).map_err(|it| escaped(&it))?;
-    if own_certificate.is_none() {
-        for name in certificate::PAIR_SETTINGS {
-            server.required_paths.remove(facts.setting(name));
-        }
-    }
-    server.hba_secrets = hba::extract_secrets(&mut server.pg_hba, "hba");
-    Ok(cluster.with_database(server, own_certificate))
 }
 
 impl ExistingServer {
@@ -304,7 +287,7 @@ impl ExistingServer {
             );
         }
         text += &privileges_sql(WRITE_CHECK_ROLE);
-        text += super::script::SESSIONS_SQL;
+        text += SESSIONS_SQL;
         text + &format!(
             "GRANT CONNECT ON DATABASE postgres TO {REWIND_ROLE}, {WRITE_CHECK_ROLE};\n\
              GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),\n    \

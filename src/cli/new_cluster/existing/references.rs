@@ -58,7 +58,7 @@ pub(super) fn beside(file: &Path, relative: &str) -> PathBuf {
 /// Returns the lines that are not comments. Like PostgreSQL, this joins continued lines first. A tab
 /// becomes a space, for the readers of Patroni's configuration, unless it could be part of a quoted name.
 pub(super) fn records(text: &str) -> Vec<String> {
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n") + "\n";
+    let text = text.replace("\r\n", "\n") + "\n";
     let joined = text.replace("\\\n", "");
     let lines = joined.lines().map(str::trim_ascii);
     let records = lines.filter(|it| !it.is_empty() && !it.starts_with('#'));

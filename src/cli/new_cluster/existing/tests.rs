@@ -1,3 +1,4 @@
+use super::conversion::convert;
 use super::*;
 use crate::cli::new_cluster::args::NewCluster;
 use crate::cli::new_cluster::os::Distribution;
@@ -55,7 +56,7 @@ fn facts(changes: &str) -> Facts {
         let values = line.split('|').chain([""; 3]).take(4);
         facts.add(&String::from_iter(values.map(|it| format!("{it}\0"))));
     }
-    facts.pg_hba = "\u{feff}# TYPE\r\n\r\nhost\tall \"a: b\" 10.0.4.0/24 md5 # ours\r\n".into();
+    facts.pg_hba = "# TYPE\r\n\r\nhost\tall \"a: b\" 10.0.4.0/24 md5 # ours\r\n".into();
     facts.pg_ident = "# MAP\r\nsso\t/^(.*)@a\\.b$ \\1\r\n".into();
     facts.cgroup = "0::/system.slice/system-postgresql.slice/postgresql@15-main.service\n".into();
     for path in references::used(&facts) {

@@ -5,7 +5,7 @@ use zeroize::Zeroizing;
 
 use super::unsupported;
 use crate::cli::new_cluster::address::HostAddress;
-use crate::cli::new_cluster::args::NewHost;
+use crate::cli::new_cluster::host::NewHost;
 use crate::cli::new_cluster::patroni::NO_BOOTSTRAP;
 
 /// The values of `listen` that are valid on every host.
@@ -23,7 +23,7 @@ pub(super) fn slot_name(server: &str) -> String {
 /// Returns Patroni's file with the name and address of `new`, and without the section `bootstrap`.
 pub(super) fn patroni(text: &str, own: &NewHost, new: &NewHost) -> Result<String, String> {
     let (mut copy, mut section, mut identities) = (String::new(), "", 0);
-    for line in text.trim_start_matches('\u{feff}').lines() {
+    for line in text.lines() {
         let (start, value) = line.split_once(':').unwrap_or((line, ""));
         let (key, is_top) = (
             unquoted(start),

@@ -6,9 +6,10 @@ use zeroize::Zeroizing;
 
 use self::args::{ReplaceArgs, WITNESS};
 use self::scripts::{PASSWORD_SCRIPT, UPDATE_SCRIPT};
-use super::args::{NewCluster, NewHost};
+use super::args::NewCluster;
 use super::existing::REPLICATION_ROLE;
 use super::files::{self, File, file};
+use super::host::NewHost;
 use super::os::Distribution;
 use super::ports::{RAFT_PORT, REST_API_PORT};
 use super::secrets::ClusterSecrets;

@@ -2,7 +2,7 @@
 //! so that the operator copies one file.
 
 use super::Replacement;
-use crate::cli::new_cluster::args::NewHost;
+use crate::cli::new_cluster::host::NewHost;
 use crate::cli::new_cluster::script;
 use crate::util::text::shell_word;
 

@@ -14,9 +14,10 @@ use super::args::ReplaceArgs;
 use super::{Replacement, SHARED_KEYS, Survivor, unsupported};
 use crate::cli::dcs;
 use crate::cli::group::Group;
-use crate::cli::new_cluster::args::{self, NewHost};
+use crate::cli::new_cluster::args::{self};
 use crate::cli::new_cluster::existing::inspect::{self, read};
 use crate::cli::new_cluster::existing::{ExistingServer, references};
+use crate::cli::new_cluster::host::NewHost;
 use crate::cli::new_cluster::secrets::ClusterSecrets;
 use crate::cli::new_cluster::tls::{OwnCertificate, PATRONI_DIRECTORY};
 use crate::config::{

@@ -1,11 +1,10 @@
-use std::ffi::{OsStr, OsString};
-
 use super::*;
+use crate::cli::commands::Command;
 use crate::cli::new_cluster::existing::tests::inspected;
 use crate::cli::new_cluster::patroni;
 use crate::cli::new_cluster::script::snapshots::assert_snapshots;
 use crate::cli::new_cluster::tests::{ORDERS, assert_valid_shell, ordered};
-use crate::cli::{Invocation, parse};
+use crate::cli::parse::parsed;
 
 /// Returns the first server of a new cluster, as the primary.
 fn survivor(words: &str) -> Survivor {
@@ -39,10 +38,11 @@ fn replace(survivor: Survivor, words: &str) -> Result<Vec<File>, String> {
 }
 
 fn plan(survivor: Survivor, words: &str) -> Result<Replacement, String> {
-    let words = ["replace-host"].into_iter().chain(words.split_whitespace());
-    match parse(words.map(OsString::from), OsStr::new("pg-witness")) {
-        Ok(Invocation::ReplaceHost(args)) => Replacement::new(survivor, &args),
-        other => Err(other.unwrap_err().to_string()),
+    match parsed(&format!("replace-host {words}"))? {
+        Command::ReplaceHost(args) => {
+            Replacement::new(survivor, &args.checked().map_err(|it| it.to_string())?)
+        }
+        other => panic!("{other:?}"),
     }
 }
 
@@ -119,7 +119,7 @@ fn edits_of_the_operator_are_kept_however_the_file_was_saved() {
         "    unix_socket_d",
         "    synchronized_standby_slots: pg2\n    unix_socket_d",
     );
-    edited.patroni_yml = format!("\u{feff}{yml}tags:\n  name: a")
+    edited.patroni_yml = format!("{yml}tags:\n  name: a")
         .replace('\n', "\r\n")
         .into();
     let files = replace(edited, "pg2").unwrap();
@@ -135,7 +135,7 @@ fn edits_of_the_operator_are_kept_however_the_file_was_saved() {
 #[test]
 fn invalid_argument_is_refused_with_the_remedy() {
     for (words, remedy) in [
-        ("", "name the lost server"),
+        ("", "<NAME[=HOST]>"),
         ("../pg2", "a name must have"),
         ("pg1", "on the surviving server"),
         ("pg2=10.0.3.9", "have the same address"),

@@ -2,8 +2,9 @@
 //! restarts that database.
 
 use super::{PREPARE, Step, after_a_mistake};
-use crate::cli::new_cluster::args::{NewCluster, NewHost};
+use crate::cli::new_cluster::args::NewCluster;
 use crate::cli::new_cluster::existing::{CONFIGURATION_ARCHIVE, ExistingServer};
+use crate::cli::new_cluster::host::NewHost;
 use crate::config::DEFAULT_PATRONI_FILE;
 use crate::util::text::shell_word;
 

@@ -2,7 +2,8 @@
 //! first error, can be run again, and never deletes data or replaces a configuration.
 
 use super::address::HostAddress;
-use super::args::{NewCluster, NewHost};
+use super::args::NewCluster;
+use super::host::NewHost;
 use super::platform::Platform;
 use super::ports::STATUS_PORT;
 use super::tls::{CLUSTER, ISSUED, TRUSTED_BY_PROBE};
@@ -23,11 +24,6 @@ pub(super) const FUNCTIONS: &str = include_str!("functions.sh");
 
 /// The further functions for the server that has the database.
 pub(super) const TAKEOVER: &str = include_str!("takeover.sh");
-
-/// Exempts the sessions of Patroni, `pg_rewind` and the checks from those defaults of applications that
-/// would break them, and returns a note if it cannot. It keeps existing settings, and can be repeated. Like
-/// `privileges.sql`, it must fit into one quoted argument.
-pub(super) const SESSIONS_SQL: &str = include_str!("sessions.sql");
 
 /// The further functions for a witness that already serves other clusters.
 pub(super) const SIZING: &str = include_str!("sizing.sh");

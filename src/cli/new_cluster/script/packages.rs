@@ -1,6 +1,7 @@
 //! The commands that install the software of a host. Pure.
 
-use crate::cli::new_cluster::args::{NewCluster, NewHost};
+use crate::cli::new_cluster::args::NewCluster;
+use crate::cli::new_cluster::host::NewHost;
 use crate::cli::new_cluster::os::{Family, PINNED_PATRONI};
 use crate::util::text::shell_word;
 

@@ -3,8 +3,9 @@
 use super::{
     CERTIFICATES, Step, after_a_mistake, check_first_run, configure, existing, ip_word, packages,
 };
-use crate::cli::new_cluster::args::{NewCluster, NewHost};
+use crate::cli::new_cluster::args::NewCluster;
 use crate::cli::new_cluster::existing::ExistingServer;
+use crate::cli::new_cluster::host::NewHost;
 use crate::cli::new_cluster::ports::{ETCD3_PORT, REST_API_PORT};
 use crate::cli::new_cluster::tls::PATRONI_DIRECTORY;
 use crate::config::DEFAULT_PATRONI_FILE;

@@ -73,7 +73,6 @@ fn store<'a>(config: &'a Config, name: &str) -> Option<&'a Etcd3Config> {
 #[derive(PartialEq)]
 struct PortAccess<'a> {
     listen: &'a Bind,
-    former: Option<Bind>,
     user: Option<&'a str>,
     secret: Option<&'a Secret>,
     read_only: bool,
@@ -86,7 +85,6 @@ impl<'a> PortAccess<'a> {
         let Some(name) = cluster else {
             let http = config.http.as_ref()?;
             return Some(Self {
-                former: http.former(),
                 secret: http.token.as_ref(),
                 read_only: http.read_only,
                 ..Self::without_login(&http.listen, http.tls.as_ref())
@@ -103,7 +101,6 @@ impl<'a> PortAccess<'a> {
     fn without_login(listen: &'a Bind, tls: Option<&'a TlsServerFiles>) -> Self {
         Self {
             listen,
-            former: None,
             user: None,
             secret: None,
             read_only: false,

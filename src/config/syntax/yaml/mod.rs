@@ -1,6 +1,8 @@
 //! Converts YAML text to the tree that PyYAML's `safe_load` returns: scalars of YAML 1.1, anchors,
 //! merge keys, the last of two equal keys. The parser is our own, because PyYAML accepts much that
-//! parsers of YAML 1.2 reject, and reads some of the rest differently.
+//! parsers of YAML 1.2 reject, and reads some of the rest differently. `granit-parser` 3.2 refuses
+//! `password: 'secret'# changed in May`. `libyaml-safer` 0.3 panics if a file ends inside a block scalar
+//! without a line break, so a reload would end a voter.
 //!
 //! Some YAML 1.2 that PyYAML rejects is accepted too, because the file of a witness may contain it:
 //! tabs between tokens, an anchor that is defined again, and `?` or a leading `:` in a plain scalar
@@ -34,6 +36,7 @@ pub fn parse_with_keys<'a>(
     place: &Place,
     see: &mut dyn FnMut(&[&str], &'a str),
 ) -> Result<YamlNode, ConfigError> {
+    // YAML's grammar allows this mark, also in the value of a variable.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     check_characters(text, place)?;
     let mut tree = Tree::default();

@@ -106,14 +106,14 @@ fn read(file: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
     let mut bytes = Zeroizing::new(Vec::with_capacity(metadata.len().try_into().unwrap_or(0)));
     let mut limited = File::open(file).map_err(failed)?.take(PEM_FILE_BYTES_MAX);
     limited.read_to_end(&mut bytes).map_err(failed)?;
-    Ok(normalized(&bytes))
+    Ok(normalized(&crate::util::text::decode_lossy(&bytes)))
 }
 
-/// Removes what editors and `cat` do to PEM text: byte order marks, UTF-16, indentation, carriage
-/// returns, and a missing line break between two files.
-fn normalized(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
-    let mut text = Zeroizing::new(Vec::with_capacity(bytes.len() + 16));
-    for &byte in bytes.iter().filter(|it| it.is_ascii() && **it != 0) {
+/// Removes what editors and `cat` do to PEM text: indentation, carriage returns, and a byte order mark or
+/// a missing line break between two files.
+fn normalized(saved: &str) -> Zeroizing<Vec<u8>> {
+    let mut text = Zeroizing::new(Vec::with_capacity(saved.len() + 16));
+    for byte in saved.bytes().filter(u8::is_ascii) {
         if matches!(byte, b'\r' | b'\n') {
             text.push(b'\n');
         } else if byte == b'-' && text.ends_with(b"-----") {

@@ -28,19 +28,14 @@ is_complete() {
     witness status --json --cluster "$scope" | grep '"reachable":3,' | grep -q '"survives-one-more-loss":true'
 }
 
-# Version 0.7.0 lacks that command.
-can_lock() { maintain --help >/dev/null 2>&1; }
-
 # With three votes, the quorum survives the restart of this member. On a shared witness, the caller has changed
 # partner_addrs, so a reload restarts only this member.
 restart_and_rejoin() {
     if is_shared; then
         reload
-    elif can_lock; then
+    else
         # shellcheck disable=SC2086 # The command has several words.
         maintain --keep-patroni -- $restart
-    else
-        $restart
     fi
     await 60 is_complete || refuse 'this member has not rejoined; see its log before you continue on another host'
 }

@@ -248,7 +248,7 @@ impl StatusReply {
 /// Maximum number of partners and clients in a `status` reply.
 const PARTNERS_MAX: usize = 64;
 
-/// The recent medians that a node has measured. Only pg-witness reports them, from 0.7.0 on.
+/// The recent medians that a node has measured. Only pg-witness reports them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Latencies {
     /// The duration of a durable write to its disk.
@@ -290,7 +290,7 @@ impl Latencies {
     }
 }
 
-/// The progress of a change of the password. Only pg-witness reports it, from 0.8.0 on.
+/// The progress of a change of the password. Only pg-witness reports it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PasswordReport {
     /// True if the node's password has changed since it started, so that it may have older connections.
