@@ -109,23 +109,25 @@ fn record(headings: &[&str], cells: &[&str]) -> String {
 /// Returns a paragraph in lines of at most [`WIDTH`], each after `indent`. Text in backquotes stays on
 /// one line, so that a search for a message finds it.
 pub(super) fn wrapped(paragraph: &str, indent: &str) -> String {
-    let mut is_code = false;
-    let words = paragraph.split(|c: char| {
-        is_code ^= c == '`';
-        c.is_whitespace() && !is_code
-    });
-    let (mut text, mut line) = (String::new(), String::new());
-    for word in words.filter(|it| !it.is_empty()) {
-        if !line.is_empty() && indent.len() + line.len() + 1 + word.len() > WIDTH {
-            text += &format!("{indent}{line}\n");
-            line.clear();
-        }
-        if !line.is_empty() {
-            line.push(' ');
-        }
-        line += word;
+    fn words(line: &str) -> Box<dyn Iterator<Item = textwrap::core::Word<'_>> + '_> {
+        let mut is_code = false;
+        let ends_word = move |c: char| {
+            is_code ^= c == '`';
+            c == ' ' && !is_code
+        };
+        Box::new(
+            line.split_inclusive(ends_word)
+                .map(textwrap::core::Word::from),
+        )
     }
-    text + &format!("{indent}{line}\n")
+    let options = textwrap::Options::new(WIDTH)
+        .initial_indent(indent)
+        .subsequent_indent(indent)
+        .word_separator(textwrap::WordSeparator::Custom(words))
+        .word_splitter(textwrap::WordSplitter::NoHyphenation)
+        .break_words(false);
+    let lines: Vec<_> = paragraph.lines().map(str::trim).collect();
+    textwrap::fill(&lines.join(" "), options) + "\n"
 }
 
 #[cfg(test)]

@@ -27,37 +27,14 @@ pub fn unknown(place: Place, key: &str, known: &[&str]) -> ConfigError {
 /// Returns the word of `known` that is closest to `word`, ignoring case. Returns `None` if all
 /// differ too much for a typo.
 pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
-    let word: Vec<char> = word.chars().take(64).flat_map(char::to_lowercase).collect();
-    let steps_to = |candidate: &str| {
-        let candidate: Vec<char> = candidate.chars().flat_map(char::to_lowercase).collect();
-        distance(&word, &candidate)
-    };
+    let word: String = word.chars().take(64).flat_map(char::to_lowercase).collect();
+    let steps_to = |candidate: &str| strsim::levenshtein(&word, &candidate.to_lowercase());
     known
         .iter()
         .map(|candidate| (steps_to(candidate), *candidate))
         .filter(|(steps, candidate)| *steps <= (candidate.len() / 3).max(1))
         .min_by_key(|(steps, _)| *steps)
         .map(|(_, candidate)| candidate)
-}
-
-/// Insertions, deletions and replacements between two words (Levenshtein).
-fn distance(a: &[char], b: &[char]) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.iter().enumerate() {
-        let mut diagonal = i;
-        let mut left = i + 1;
-        let mut next = vec![left];
-        for (y, above) in b.iter().zip(row.iter().skip(1)) {
-            let steps = (diagonal + usize::from(x != y))
-                .min(left + 1)
-                .min(above + 1);
-            diagonal = *above;
-            left = steps;
-            next.push(steps);
-        }
-        row = next;
-    }
-    row.last().copied().unwrap_or(0)
 }
 
 #[cfg(test)]

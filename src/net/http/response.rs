@@ -1,4 +1,8 @@
 //! Parses an HTTP response as its bytes arrive (RFC 9112). Pure.
+//!
+//! `ureq-proto` 0.7 is not used for this. It parses a response only after it has written the request, so
+//! tokens and secret URLs would pass through its buffers, which it does not zeroize, and it writes
+//! the raw bytes of a request to the log at the level `trace` (S11).
 
 use std::io::{self, ErrorKind};
 

@@ -3,7 +3,8 @@
 //! smol's own reactor moves to a separate thread as soon as a process is idle, and every event then
 //! crosses two threads, which took four fifths of an idle witness's CPU time. Here the thread that
 //! runs the tasks also waits for the events, edge-triggered, so that a message takes one
-//! `epoll_wait` and one `read`. Work that no heartbeat depends on (name resolution) still uses
+//! `epoll_wait` and one `read`. Even with `smol::block_on` on that thread, a message of one site costs
+//! 111 µs instead of 31 µs. Work that no heartbeat depends on (name resolution) still uses
 //! smol.
 
 use std::cell::{Cell, RefCell};

@@ -144,24 +144,15 @@ pub(super) fn caption(text: &str, out: &mut String) {
 
 /// Prints a text in lines of at most `limit` characters. Further lines are aligned with the first.
 fn wrap_to(limit: usize, indent: &str, text: &str, out: &mut String) {
-    let mut line = String::from(indent);
-    let mut empty = true;
-    for word in text.split(' ') {
-        let width = line.chars().count() + 1 + word.chars().count();
-        if !empty && width > limit {
-            out.push_str(line.trim_end());
-            out.push('\n');
-            line = " ".repeat(indent.chars().count());
-            empty = true;
-        }
-        if !empty {
-            line.push(' ');
-        }
-        line.push_str(word);
-        empty = false;
+    let blanks = " ".repeat(indent.chars().count());
+    let options = textwrap::Options::new(limit)
+        .initial_indent(indent)
+        .subsequent_indent(&blanks)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation)
+        .break_words(false);
+    for line in textwrap::wrap(text, options) {
+        out.extend([line.trim_end(), "\n"]);
     }
-    out.push_str(line.trim_end());
-    out.push('\n');
 }
 
 /// Wraps a text and appends an aside, which is never split. There is no final line break.

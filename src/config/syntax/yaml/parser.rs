@@ -467,14 +467,8 @@ fn tag_text<'a>(cursor: &mut YamlCursor<'a>, context: YamlContext) -> &'a str {
     }
 }
 
-/// Decodes `%XX`. The tags that Patroni knows are ASCII, so each byte is taken as one character.
 fn percent_decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut decoded = String::from(parts.next().unwrap_or_default());
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2).unwrap_or(("", part));
-        decoded.push(u8::from_str_radix(digits, 16).map_or('%', char::from));
-        decoded.push_str(rest);
-    }
-    decoded
+    percent_encoding::percent_decode_str(text)
+        .decode_utf8_lossy()
+        .into()
 }
