@@ -49,9 +49,15 @@ impl Protection {
 pub struct Protections {
     /// Whether every enabled protection is known to be able to act.
     pub are_able: bool,
-    lapsed: Vec<(Protection, Diagnosis)>,
-    /// The protections that cannot act, for however long.
-    unable: Vec<(Protection, Diagnosis)>,
+    lapsed: Vec<Lapse>,
+}
+
+#[derive(Debug, Clone)]
+struct Lapse {
+    protection: Protection,
+    why: Diagnosis,
+    /// The protection after which its alarm is named.
+    subject: Protection,
 }
 
 impl Protections {
@@ -64,10 +70,10 @@ impl Protections {
     pub(super) fn notes(&self) -> impl Iterator<Item = Note> {
         let faults = self
             .lapsed
-            .chunk_by(|(_, a), (_, b)| a.remedy() == b.remedy());
+            .chunk_by(|a, b| a.why.remedy() == b.why.remedy());
         faults.filter_map(|fault| {
-            let (_, why) = fault.first()?;
-            let titles = Vec::from_iter(fault.iter().map(|(it, _)| it.title()));
+            let Lapse { why, subject, .. } = fault.first()?;
+            let titles = Vec::from_iter(fault.iter().map(|it| it.protection.title()));
             let titles =
                 titles
                     .join(" and ")
@@ -75,11 +81,8 @@ impl Protections {
             let cause = why.cause();
             let text = format!("{} cannot act, because {cause}.", capital(&titles));
             let note = Note::new(Level::Alarm, text).about(Topic::ProtectionLapsed);
-            // The alarm keeps its identity while the other effects of its fault reach their deadlines.
-            let mut effects = self.unable.iter();
-            let (last, _) = effects.rfind(|(_, it)| it.remedy() == why.remedy())?;
             Some(
-                note.concerning(&last.title())
+                note.concerning(&subject.title())
                     .with_remedy(why.remedy().cloned()),
             )
         })
@@ -102,6 +105,9 @@ struct Inability {
     total: Duration,
     /// The time of the last assessment, if the protection was unable to act then.
     running: Option<Instant>,
+    /// The subject of its alarm, which is fixed when it lapses. One fault thus stays one alarm, while its
+    /// effects reach their deadlines or recover at different times.
+    subject: Option<Protection>,
 }
 
 impl LapseTimers {
@@ -111,30 +117,42 @@ impl LapseTimers {
         assessed: &ScopeAssessment,
         now: Instant,
     ) -> Protections {
-        let mut found = Protections {
-            are_able: true,
-            ..Protections::default()
+        let abilities = ability::of_each(facts, assessed);
+        let last_effect = |why: &Diagnosis| {
+            let is_effect =
+                |it: &Ability| matches!(it, Ability::Unable(it) if it.remedy() == why.remedy());
+            abilities
+                .iter()
+                .rfind(|(_, it)| is_effect(it))
+                .map(|(it, _)| *it)
         };
-        for (protection, ability) in ability::of_each(facts, assessed) {
+        let mut lapsed = Vec::new();
+        for &(protection, ref ability) in &abilities {
             let timer = self
                 .0
                 .entry((assessed.scope.path.clone(), protection))
                 .or_default();
-            found.are_able &= ability == Ability::Able;
             match ability {
                 Ability::Able => *timer = Inability::default(),
                 Ability::Undecided => timer.running = None,
                 Ability::Unable(why) => {
                     timer.total +=
                         now.saturating_duration_since(timer.running.replace(now).unwrap_or(now));
-                    found.unable.push((protection, why.clone()));
-                    found
-                        .lapsed
-                        .extend((timer.total >= LAPSE_TIME).then_some((protection, why)));
+                    if timer.total >= LAPSE_TIME {
+                        timer.subject = timer.subject.or_else(|| last_effect(why));
+                    }
+                    lapsed.extend(timer.subject.map(|subject| Lapse {
+                        protection,
+                        why: why.clone(),
+                        subject,
+                    }));
                 }
             }
         }
-        found
+        Protections {
+            are_able: abilities.iter().all(|(_, it)| *it == Ability::Able),
+            lapsed,
+        }
     }
 
     pub(super) fn retain(&mut self, exists: impl Fn(&Name) -> bool) {

@@ -114,6 +114,23 @@ fn lapse_is_an_alarm_after_five_minutes_and_leaves_the_verdict() {
 }
 
 #[test]
+fn lapse_keeps_its_identity_when_another_protection_recovers_first() {
+    let both: Change = |it| {
+        third_server(it);
+        it.config(r#""synchronous_mode": true, "pg_witness": {"fast_failover": true, "stall_timeout": 10}"#);
+    };
+    let mut timeline = Timeline::new(WITNESS);
+    for (seconds, change) in [(0..=340, both), (350..=360, third_server)] {
+        let cluster = during(&mut timeline, seconds, change);
+        let found = cluster.alarms_of(AlarmGroup::Protections);
+        assert_eq!(
+            Vec::from_iter(found.map(Note::identity)),
+            ["protection-lapsed for stall failover"]
+        );
+    }
+}
+
+#[test]
 fn planned_work_other_faults_and_an_older_members_silence_raise_no_alarm() {
     let changes: [Change; 7] = [
         |it| it.config(r#""pause": true, "pg_witness": {"fast_failover": true}"#),

@@ -48,7 +48,7 @@ def await_alarm(s, words):
 def await_end(s):
     await_nagios(s, 0, "PG-WITNESS OK", 120)
     await_that(lambda: said(s.witness.log, "can act again"), 120, "the end of the lapse")
-    assert s.addon(Syslog).notifications().count("protection-lapsed") == 1
+    assert s.addon(Syslog).notifications().count(" protection-lapsed - ") == 1
     assert len(said(s.witness.log, "^a protection has lapsed")) == 1
 
 
