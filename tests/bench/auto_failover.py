@@ -47,11 +47,15 @@ _ENVIRONMENT = {
 
 
 class AutoFailoverHost(Member):
-    """A server or the monitor."""
+    """A server or the monitor. With `large_disks`, its database is below that directory instead of on a `Disk`."""
 
-    def __init__(self, name: str, machine: Machine, folder: Path) -> None:
+    def __init__(self, name: str, machine: Machine, folder: Path, large_disks: Path | None) -> None:
         super().__init__(name, machine, folder / name, lambda _: None, NEWEST)
-        self.disks = [Disk(self.host)]
+        if large_disks:
+            disk = large_disks / name
+            self.host.shell(f"install -d -o postgres {disk} && mount --bind {disk} {DATABASE_DISK}")
+        else:
+            self.disks = [Disk(self.host)]
         self._service: Process | None = None
 
     def shell(self, script: str) -> None:
@@ -83,9 +87,10 @@ class AutoFailover(Contestant):
         self.folder, self.outside = folder, network.machine("app", 20)
         self._network = network
 
-    def install(self, hosts: ExitStack, is_tuned: bool) -> None:
+    def install(self, hosts: ExitStack, is_tuned: bool, large_disks: Path | None) -> None:
         *self.servers, self._monitor = (
-            AutoFailoverHost(name, self._network.machine(name, byte), self.folder) for name, byte in LAST_BYTES.items()
+            AutoFailoverHost(name, self._network.machine(name, byte), self.folder, large_disks)
+            for name, byte in LAST_BYTES.items()
         )
         for host in (*self.servers, self._monitor):
             hosts.callback(host.close)
@@ -154,12 +159,17 @@ class AutoFailover(Contestant):
 
 
 @contextmanager
-def auto_failover(is_tuned: bool, logs: Path) -> Iterator[AutoFailover]:
+def auto_failover(is_tuned: bool, logs: Path, needs_large_disks: bool = False) -> Iterator[AutoFailover]:
     """Yields a redundant cluster. Its logs are then copied to `logs`."""
-    with tempfile.TemporaryDirectory() as name, Network("a") as network, ExitStack() as hosts:
+    with (
+        tempfile.TemporaryDirectory() as name,
+        tempfile.TemporaryDirectory() as disks,
+        Network("a") as network,
+        ExitStack() as hosts,
+    ):
         folder = Path(name)
         folder.chmod(0o755)
         hosts.callback(shutil.copytree, folder, logs, dirs_exist_ok=True)
         cluster = AutoFailover(network, folder)
-        cluster.install(hosts, is_tuned)
+        cluster.install(hosts, is_tuned, Path(disks) if needs_large_disks else None)
         yield cluster

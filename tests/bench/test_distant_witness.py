@@ -63,14 +63,17 @@ def test_estimate_matches_the_failover_time(s: Cluster, link: str, leader: str) 
 
     def estimates_s() -> list[float]:
         states = [early_release.state(s, host) for host in s.members.values()]
-        return [it["expected-ms"] / 1000 for it in states] if all(it.get("armed") for it in states) else []
+        # The status takes up to three minutes to notice a new delay.
+        words = "slow replies" if round_trip_ms or sync_s else ""
+        is_settled = all(it.get("armed") and words in it["sentence"] for it in states)
+        return [it["expected-ms"] / 1000 for it in states] if is_settled else []
 
     with slow_syncs(s.witness.program.process, sync_s) if sync_s else nullcontext():
         for _ in range(RUNS):
             await_whole(s)
             s.give_raft_to(s.in_role(leader).name)
             early_release.await_reason(s, "armed")
-            s.seen["estimates"] += await_that(estimates_s, 60, "an estimate on every host", every_s=1)
+            s.seen["estimates"] += await_that(estimates_s, 200, "an estimate on every host", every_s=1)
             s.seen["seconds"].append(cut_power(s))
             s.seen["load"].append(round(os.getloadavg()[0], 1))
     assert max(s.seen["seconds"]) < s.timing["ttl"], f"a failover has waited for the ttl: {s.seen}"

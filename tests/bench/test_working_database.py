@@ -159,7 +159,7 @@ def test_redundancy_after_much_wal(s: Cluster, release: str) -> None:
 @pytest.mark.timeout(LIMIT_S)
 def test_redundancy_after_much_wal_with_pg_auto_failover(tmp_path: Path, request: pytest.FixtureRequest) -> None:
     seen: dict[str, list[float]] = defaultdict(list)
-    with auto_failover(True, tmp_path) as cluster:
+    with auto_failover(True, tmp_path, needs_large_disks=True) as cluster:
         measure_return(cluster, seen)
     request.node.user_properties += seen.items()
     print("pg_auto_failover", dict(seen))
