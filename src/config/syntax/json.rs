@@ -15,7 +15,7 @@ use crate::util::json::Fields;
 use crate::util::limits::CONFIG_LIST_MAX;
 
 const SYNTAX_REMEDY: &str = "correct the commas, brackets and quotes there; JSON is plain text with \
-    straight double quotes, \\\\ for a backslash, no comments, and no comma after the last item";
+    straight double quotes, \\\\ for a backslash, no comments or no-break spaces, and no comma after the last item";
 
 /// Reads a text that is one object with these keys.
 pub fn read(text: &str, place: &Place, keys: &'static [Setting]) -> Result<Section, ConfigError> {
