@@ -58,9 +58,11 @@ class Deployment:
         self.start_psycopg("pgbouncer", f"{local} port=6432 {safe_timeouts('psycopg').split()[0]}")
         self.start_psycopg("libpq", f"{self.case.addressed(recipe('libpq')[0][0])} password={PASSWORD}")
         self.start_jdbc("jdbc", f"jdbc:postgresql://127.0.0.1:5000/app?{safe_timeouts('JDBC')}")
-        plain, tls = re.findall(r"`(\?(?:sslmode|uselibpqcompat)\S+)`", (ROOT / "src/manual/clients.md").read_text())
+        manual = (ROOT / "src/manual/clients.md").read_text()
+        plain, verified, for_node = re.findall(r"`([?&]?(?:sslmode|uselibpqcompat)=\S+)`", manual)
         # The writers have the application host's network, but not its files.
-        tls = tls.replace("/etc/haproxy", str(self.folder / "orders")) if self.case.tls else plain
+        verified = verified.replace("FILE", str(self.folder / "orders/ca.crt"))
+        tls = f"?{verified}{for_node}" if self.case.tls else plain
         self.start_writer(NodeApplication("node", self), f"postgresql://app:{PASSWORD}@127.0.0.1:5000/app{tls}", 0.05)
         self.await_writes()
 
