@@ -180,9 +180,11 @@ fn any_scope_becomes_a_valid_cluster_name() {
 
 #[test]
 fn what_would_fail_at_write_is_found_without_writing() {
+    let long_password = format!("  password: '\\{}'\n", "a".repeat(5000));
     for (raft, config, wanted) in [
         ("", "new/directory/config", ""),
         ("  password: ''\n", "config", "raft.password is empty"),
+        (long_password.as_str(), "config", "the limit of 4096 bytes"),
         ("  bind_addr: 0.0.0.0:2379\n", "config", "another port"),
         ("", "config.yml", "rename it"),
         ("", "patroni.yml/config", "written: not a directory"),

@@ -14,6 +14,9 @@ use crate::config::schema::suggest::unknown;
 use crate::util::json::Fields;
 use crate::util::limits::CONFIG_LIST_MAX;
 
+/// Maximum length of a string with escape sequences, in bytes.
+const ESCAPED_BYTES_MAX: usize = 4096;
+
 const SYNTAX_REMEDY: &str = "correct the commas, brackets and quotes there; JSON is plain text with \
     straight double quotes, \\\\ for a backslash, no comments or no-break spaces, and no comma after the last item";
 
@@ -107,7 +110,13 @@ fn list<T>(
 }
 
 fn text(json: &RawValue, place: &Place) -> Result<String, ConfigError> {
-    parse(json, place, setting::TEXT)
+    let text: String = parse(json, place, setting::TEXT)?;
+    if text.len() > ESCAPED_BYTES_MAX && json.get().contains('\\') {
+        return Err(place.refuse(format!(
+            "a string with backslashes exceeds the limit of {ESCAPED_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(text)
 }
 
 fn parse<'a, T: Deserialize<'a>>(

@@ -226,6 +226,7 @@ fn an_error_names_the_limit_that_was_exceeded() {
     let last = folder.write("patroni/2.yml", 0o600, &values("b"));
     for (path, limit) in [
         (json("1", hosts), "4096 elements"),
+        (json("2", format!(r#""zone": "\n{long}""#)), "4096 bytes"),
         (json("3", url), "2048 bytes"),
         (json("4", hostname), "63 bytes"),
         (json("5", long.repeat(300)), "1048576 bytes"),
