@@ -1,6 +1,6 @@
 # Builds the container image for this host's architecture. In the root of the checkout, run:
 #
-#     docker build -f image/Dockerfile -t pg-witness:0.9.0 .
+#     docker build -f image/Dockerfile -t pg-witness:0.10.0 .
 #
 # Releases use image/container instead, which is reproducible and links musl.
 

@@ -1,7 +1,7 @@
 # The witness of a cluster from `pg-witness new-cluster --witness container`, for Compose.
 # Instead of the script in the directory `witness`, run as root:
 #
-#     docker load -i pg-witness-0.9.0-oci.tar
+#     docker load -i pg-witness-0.10.0-oci.tar
 #     install -D -m 600 -t /etc/pg-witness witness/* && chown 65532 /etc/pg-witness/*
 #     mv /etc/pg-witness/pg-witness.json /etc/pg-witness/config
 #     docker compose -f compose-new-cluster.yml up -d
@@ -14,7 +14,7 @@
 
 services:
   pg-witness:
-    image: ${PG_WITNESS_IMAGE:-pg-witness:0.9.0}
+    image: ${PG_WITNESS_IMAGE:-pg-witness:0.10.0}
     container_name: pg-witness
     network_mode: host
     restart: ${PG_WITNESS_RESTART:-unless-stopped}

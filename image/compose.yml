@@ -2,7 +2,7 @@
 # the host's network. Load the image, and start it with these three variables, for
 # example from a file `.env` of mode 600 in this folder:
 #
-#     docker load -i pg-witness-0.9.0-oci.tar
+#     docker load -i pg-witness-0.10.0-oci.tar
 #     PATRONI_RAFT_SELF_ADDR=10.0.3.9:2222 \
 #     PATRONI_RAFT_PARTNER_ADDRS=10.0.1.1:2222,10.0.2.1:2222 \
 #     PATRONI_RAFT_PASSWORD=secret \
@@ -18,7 +18,7 @@
 
 services:
   pg-witness:
-    image: ${PG_WITNESS_IMAGE:-pg-witness:0.9.0}
+    image: ${PG_WITNESS_IMAGE:-pg-witness:0.10.0}
     network_mode: host
     restart: ${PG_WITNESS_RESTART:-unless-stopped}
     read_only: true

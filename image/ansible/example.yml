@@ -4,7 +4,7 @@
   serial: 1
   roles:
     - role: pg_witness
-      pg_witness_package: dist/pg-witness_0.9.0-1_arm64.deb
+      pg_witness_package: dist/pg-witness_0.10.0-1_arm64.deb
       pg_witness_clusters:
         - name: orders
           self_addr: 10.0.3.9:2222

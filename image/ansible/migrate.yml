@@ -6,7 +6,7 @@
   become: true
   serial: 1
   vars:
-    package: dist/pg-witness_0.9.0-1_amd64.deb
+    package: dist/pg-witness_0.10.0-1_amd64.deb
     patroni_config: /etc/patroni/config.yml
     direction: ""
   tasks:
