@@ -2,7 +2,7 @@
 //! and runs it. A reload adds and removes clusters while the others keep running;
 //! `config/reload/mod.rs` decides which.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::driver::Driver;
 use crate::driver::error::StartError;
 use crate::driver::liveness::{ClusterProgress, ProgressWatch};
 use crate::driver::{derive_keys, derive_keys_first, repair_requests};
-use crate::failover::{ConfigurationFindings, VoteState};
+use crate::failover::{Absence, ConfigurationFindings, VoteState};
 use crate::interventions::Interventions;
 use crate::net::tls::TlsServer;
 use crate::probe::Prober;
@@ -58,6 +58,8 @@ struct Running {
     name: String,
     /// `None` until the member has started.
     member: Rc<RefCell<Option<Rc<Driver>>>>,
+    /// True once an attempt to start the member has failed.
+    has_failed: Rc<Cell<bool>>,
     life: smol::Task<()>,
 }
 
@@ -93,6 +95,17 @@ impl RunningClusters {
         let running = self.running.borrow();
         let members = running.iter().map(|one| one.member.borrow().clone());
         members.flatten().collect()
+    }
+
+    /// Returns why a configured cluster is not among the [`Self::members`].
+    pub fn absence(&self, name: &str) -> Absence {
+        let running = self.running.borrow();
+        let mut failed = running.iter().filter(|one| one.has_failed.get());
+        if failed.any(|one| one.name == name) {
+            Absence::StartFailed
+        } else {
+            Absence::Starting
+        }
     }
 
     /// Returns the worst vote state among all clusters.
@@ -259,16 +272,24 @@ impl RunningClusters {
         keys: Option<Keys>,
     ) -> oneshot::Receiver<Result<(), String>> {
         let (started, first_start) = oneshot::channel();
-        let member = Rc::default();
+        let (member, has_failed) = (Rc::default(), Rc::new(Cell::new(false)));
         // Taken now, because a later reload may replace it with that of other settings.
         let tls = self.certificates.server(Some(&cluster.name));
         let running = Running {
             name: cluster.name.clone(),
             member: Rc::clone(&member),
-            life: reactor::spawn(
-                self.clone()
-                    .live(Box::new(cluster), keys, tls, member, started),
-            ),
+            has_failed: has_failed.clone(),
+            life: reactor::spawn(self.clone().live(
+                Box::new(cluster),
+                keys,
+                tls,
+                member,
+                move |result| {
+                    has_failed.set(result.is_err());
+                    // After a reload there is no receiver, so a failed send is expected.
+                    let _ = started.send(result);
+                },
+            )),
         };
         self.running.borrow_mut().push(running);
         first_start
@@ -281,7 +302,7 @@ impl RunningClusters {
         keys: Option<Keys>,
         tls: Option<Rc<TlsServer>>,
         slot: Rc<RefCell<Option<Rc<Driver>>>>,
-        started: oneshot::Sender<Result<(), String>>,
+        started: impl FnOnce(Result<(), String>),
     ) {
         let etcd3 = cluster.etcd3.clone();
         // Boxed, like the configuration: otherwise this long-lived task would keep the memory of
@@ -299,12 +320,12 @@ impl RunningClusters {
         self.progress.forget(member.cluster_progress());
     }
 
-    /// Retries until the cluster has started. Sends the result of the first attempt to `started`.
+    /// Retries until the cluster has started. Calls `started` with the result of the first attempt.
     async fn start_member(
         &self,
         cluster: ClusterConfig,
         keys: Option<Keys>,
-        started: oneshot::Sender<Result<(), String>>,
+        started: impl FnOnce(Result<(), String>),
     ) -> Rc<Driver> {
         // Derived while the disk is opened, and once for all attempts.
         let password = cluster.password.clone();
@@ -316,15 +337,14 @@ impl RunningClusters {
         });
         let mut derived = None;
         let keys = async { derived.insert((&mut derivation).await).clone() };
-        // After a reload there is no receiver, so a failed send is expected.
         match start(cluster.clone(), keys, self.worker.clone()).await {
             Ok(member) => {
-                let _ = started.send(Ok(()));
+                started(Ok(()));
                 return member;
             }
             Err(error) => {
                 log::error!("{}: cannot start: {error}", cluster.name);
-                let _ = started.send(Err(error));
+                started(Err(error));
             }
         }
         let keys = match derived {
@@ -393,6 +413,7 @@ mod tests {
         clusters.running.borrow_mut().push(Running {
             name: "orders".into(),
             member: Rc::default(),
+            has_failed: Rc::default(),
             life: reactor::spawn(life),
         });
         let removal = ClusterChange::Remove {

@@ -262,7 +262,7 @@ fn notifier(
     clusters: &RunningClusters,
     alarms: &Rc<RefCell<Vec<Note>>>,
 ) -> ClusterNotifier {
-    let (running, shared) = (clusters.clone(), config.clone());
+    let (running, absent, shared) = (clusters.clone(), clusters.clone(), config.clone());
     let config = config.borrow();
     let sources = NotifierSources {
         configured: Box::new(move || {
@@ -273,6 +273,7 @@ fn notifier(
                 .collect()
         }),
         members: Box::new(move || running.members()),
+        absence: Box::new(move |name| absent.absence(name)),
         alarms: alarms.clone(),
         progress: clusters.progress.clone(),
         prober: clusters.prober.clone(),
@@ -344,12 +345,13 @@ impl Witness {
             let config = shared.borrow().clone();
             Box::pin(smol::unblock(move || describe(&config))) as Pin<Box<_>>
         };
-        let shared = self.config.clone();
+        let (shared, absent) = (self.config.clone(), self.clusters.clone());
         let configured = move || {
             let config = shared.borrow();
             let clusters = config.clusters.iter().map(|cluster| ConfiguredCluster {
                 name: cluster.name.clone(),
                 self_addr: cluster.self_addr.to_string(),
+                absence: absent.absence(&cluster.name),
             });
             clusters.collect()
         };

@@ -4,8 +4,9 @@ use super::arming::{FastFailover, StallFailover};
 use super::protections::Protections;
 use super::standbys::Standbys;
 use super::{
-    AlarmGroup, Candidacy, CheckName, CheckState, Condition, Findings, IncompleteUpdate, Level,
-    Maintenance, Note, Period, Raft, RaftState, Scope, Server, Verdict, WatchedCertificate, Writes,
+    Absence, AlarmGroup, Candidacy, CheckName, CheckState, Condition, Findings, IncompleteUpdate,
+    Level, Maintenance, Note, Period, Raft, RaftState, Scope, Server, Verdict, WatchedCertificate,
+    Writes,
 };
 use crate::reactor::Instant;
 
@@ -60,11 +61,11 @@ pub struct ScopeAssessment {
 }
 
 impl Assessment {
-    /// Returns the assessment of a configured cluster whose member could not be started.
-    pub fn not_started(cluster: &str, self_addr: &str) -> Self {
+    /// Returns the assessment of a configured cluster whose member does not run.
+    pub fn not_started(cluster: &str, self_addr: &str, absence: Absence) -> Self {
         Self {
             cluster: cluster.into(),
-            failover: Verdict::not_started(),
+            failover: Verdict::not_started(absence),
             raft: Raft {
                 self_addr: self_addr.into(),
                 state: RaftState::NotStarted,

@@ -59,7 +59,7 @@ pub use self::observations::{Faults, Receiving, Replaying, Replication, SenderVi
 pub use self::remedy::{Diagnosis, Patronictl, Remedy};
 pub use self::risk::{HostRole, LinkRisk, MachineRisk, Outcome, Risks, WhatIf};
 pub use self::standbys::Candidacy;
-pub use self::verdict::{FailoverAnswer, Verdict, VerdictReason};
+pub use self::verdict::{Absence, FailoverAnswer, Verdict, VerdictReason};
 pub use self::vote::{
     Concern, Evidence, Outlook, Reason, RemedyContext, START_ALL, VoteRefusal, VoteState,
     restart_to_join,

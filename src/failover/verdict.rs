@@ -41,6 +41,8 @@ codes! {
         Ready = "ready",
         /// This member could not be started.
         NotStarted = "not-started",
+        /// This member is starting, restarting or stopping.
+        Starting = "starting",
         /// No Patroni has written to the DCS.
         #[default]
         NoCluster = "no-cluster",
@@ -230,12 +232,32 @@ impl Verdict {
         CheckFinding::new(name, state, cause.into()).aged(0)
     }
 
-    /// Returns the verdict of a configured cluster for which this witness has not started.
-    pub fn not_started() -> Self {
-        let why = Diagnosis::new(
-            "pg-witness could not start for this cluster. Its log shows the error.",
-            "Correct the error in that log, and reload pg-witness",
-        );
-        Self::no(VerdictReason::NotStarted, &why)
+    /// Returns the verdict of a configured cluster whose member does not run.
+    pub fn not_started(absence: Absence) -> Self {
+        match absence {
+            Absence::Starting => {
+                let why = Diagnosis::new(
+                    "pg-witness is starting or stopping for this cluster.",
+                    "Run pg-witness status again. If this lasts for minutes, check the disk of data_dir",
+                );
+                Self::unknown(VerdictReason::Starting, &why)
+            }
+            Absence::StartFailed => {
+                let why = Diagnosis::new(
+                    "pg-witness could not start for this cluster. Its log shows the error.",
+                    "Correct the error in that log, and reload pg-witness",
+                );
+                Self::no(VerdictReason::NotStarted, &why)
+            }
+        }
     }
+}
+
+/// The reason why a configured cluster has no running member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Absence {
+    /// No attempt to start it has failed. This includes the stop before a restart or an exit.
+    Starting,
+    /// An attempt has failed, and is being repeated.
+    StartFailed,
 }

@@ -14,7 +14,7 @@ use crate::appliance::host::start::StartCause;
 use crate::config::HttpConfig;
 use crate::driver::Driver;
 use crate::driver::liveness::ProgressWatch;
-use crate::failover::{Assessment, Note};
+use crate::failover::{Absence, Assessment, Note};
 use crate::net::tls::TlsServer;
 use crate::probe::Prober;
 use crate::reactor::{self, Instant};
@@ -36,6 +36,8 @@ pub struct ConfiguredCluster {
     pub name: String,
     /// The address of this witness in the cluster.
     pub self_addr: String,
+    /// The cause, if no member runs for the cluster.
+    pub absence: Absence,
 }
 
 /// The clusters that a request asks for.
@@ -193,8 +195,8 @@ impl Site {
     /// Assesses each cluster and passes it to `keep`, yielding in between.
     async fn look_at(&self, asked: &AskedClusters, mut keep: impl FnMut(Assessment)) {
         refresh(&asked.running).await;
-        for ConfiguredCluster { name, self_addr } in &asked.not_started {
-            keep(Assessment::not_started(name, self_addr));
+        for it in &asked.not_started {
+            keep(Assessment::not_started(&it.name, &it.self_addr, it.absence));
         }
         for member in &asked.running {
             let reports = self.prober.reports(&member.name);
@@ -292,6 +294,7 @@ mod tests {
                 .map(|self_addr| ConfiguredCluster {
                     name: "orders".into(),
                     self_addr: (*self_addr).into(),
+                    absence: Absence::Starting,
                 })
                 .collect();
             Site::new(

@@ -18,7 +18,7 @@ use crate::appliance::update::events::UpdateEvent;
 use crate::config::{HttpUrl, NotifyConfig};
 use crate::driver::Driver;
 use crate::driver::liveness::ProgressWatch;
-use crate::failover::{Assessment, Note};
+use crate::failover::{Absence, Assessment, Note};
 use crate::probe::Prober;
 use crate::reactor::{self, Instant, Timer};
 use crate::status::NotificationOverview;
@@ -44,6 +44,8 @@ pub struct NotifierSources {
     pub configured: Box<dyn Fn() -> Vec<(String, PathBuf)>>,
     /// The members that run.
     pub members: Box<dyn Fn() -> Vec<Rc<Driver>>>,
+    /// Returns why the cluster of this name has no running member.
+    pub absence: Box<dyn Fn(&str) -> Absence>,
     /// The alarms about the configuration.
     pub alarms: Rc<RefCell<Vec<Note>>>,
     /// Whether every cluster makes progress.
@@ -158,7 +160,7 @@ impl NotifierState {
                     let reports = prober.reports(name);
                     member.assess(&reports, prober.fresh())
                 }
-                None => Assessment::not_started(name, ""),
+                None => Assessment::not_started(name, "", (self.sources.absence)(name)),
             };
             if cluster.has_write_check() {
                 longest = WRITE_CHECK_PAUSE;

@@ -32,10 +32,7 @@ fn rows() -> Vec<(&'static str, &'static str, String)> {
             "raft",
             [
                 &votes[..],
-                &[(
-                    not_started.as_str(),
-                    "This member could not be started.".into(),
-                )],
+                &[(not_started.as_str(), "This member has not started.".into())],
             ]
             .concat(),
         ),

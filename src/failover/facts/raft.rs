@@ -16,7 +16,7 @@ codes! {
     /// This member's role in the Raft group.
     #[derive(Default)]
     pub enum RaftState {
-        /// The cluster is configured, and its member could not be started.
+        /// The cluster is configured, and its member has not started.
         NotStarted = "stopped",
         /// openraft is stopped.
         Stopped = "stopped",

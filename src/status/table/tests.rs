@@ -436,7 +436,10 @@ fn short_is_one_line_that_hides_neither_an_alarm_nor_the_worst_cluster() {
         short([healthy(), healthy()]),
         "A failover would work in all 2 clusters.\n"
     );
-    let line = short([healthy(), Assessment::not_started("new", "w:1")]);
+    let line = short([
+        healthy(),
+        Assessment::not_started("new", "w:1", Absence::StartFailed),
+    ]);
     assert!(
         line.starts_with("A failover would work in 1 of 2 clusters. new: No. "),
         "{line}"

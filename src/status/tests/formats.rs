@@ -250,7 +250,9 @@ fn of_many_clusters_there_is_a_line_for_each_the_worst_first() {
         cluster.cluster = format!("customer-{number:03}-with-a-long-name");
         clusters.push(cluster.into());
     }
-    clusters.push(Assessment::not_started("new", "W:2222").into());
+    clusters.push(
+        Assessment::not_started("new", "W:2222", crate::failover::Absence::StartFailed).into(),
+    );
     let list = Summary::new(crate::status::Watcher::default(), clusters);
     let text: String = summary(&list, Detail::Normal, Style::default()).collect();
     let lines: Vec<&str> = text.lines().collect();

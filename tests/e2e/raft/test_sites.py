@@ -116,6 +116,25 @@ def test_state_decides_a_conflict_and_no_usable_cluster_exits_with_78(tmp_path):
         assert command("run", sites.file)[0] == 78
 
 
+def test_only_a_failed_start_is_reported_as_a_failure(tmp_path):
+    """The keys of the passwords are derived one at a time, while the status is already served."""
+    sites, seen, names = Sites(tmp_path, "blocked"), set(), [f"site-{number}" for number in range(30)]
+    for name in names:
+        sites.write(name, password=f"the password of {name}")
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data/blocked").touch()
+
+    def has_started():
+        with contextlib.suppress(OSError):
+            verdicts = {it["cluster"]: it["failover"] for it in sites.status()["clusters"]}
+            seen.update((it["answer"], it["reason"]) for it in map(verdicts.get, names))
+            return sites.voters() == set(names) and verdicts["blocked"]["reason"] == "not-started"
+
+    with sites.run():
+        await_that(has_started, witness.LOG_LIMIT_S, sites.log.read_text, every_s=0.01)
+    assert ("no", "not-started") not in seen and ("unknown", "starting") in seen
+
+
 def test_file_that_needs_a_restart_does_not_hold_up_the_others(tmp_path):
     with Sites(tmp_path, "north").start() as sites:
         sites.await_voters("north")
