@@ -54,7 +54,7 @@ swap_partners() {
 
 # The job runs a private copy of this script, so that the operator can delete the original.
 start_job() {
-    can_lock && ! is_shared || return
+    ! is_shared || return
     ! systemctl -q is-active "$job" || return 0
     install -m 600 "$0" "$copy" && systemd-run --quiet --collect --unit="$job" sh "$copy" --finish && return
     rm -f "$copy"

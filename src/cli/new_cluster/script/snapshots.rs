@@ -2,7 +2,7 @@
 //! ShellCheck read them. `UPDATE_SNAPSHOTS=1 cargo test --lib snapshot` rewrites the copies.
 
 use std::path::Path;
-use std::{env, fs};
+use std::{env, fs, iter};
 
 use super::{FUNCTIONS, SITE, TAKEOVER};
 use crate::cli::new_cluster::files::File;
@@ -15,6 +15,9 @@ pub(in crate::cli::new_cluster) fn assert_snapshots(name: &str, files: &[File]) 
     }));
     assert!(!scripts.is_empty());
     for (file, text) in scripts {
+        let is_defined = |name: &str| files.iter().any(|it| it.1.contains(&format!("{name}() ")));
+        let undefined = Vec::from_iter(called_functions(text).filter(|it| !is_defined(it)));
+        assert!(undefined.is_empty(), "{file} calls {undefined:?}");
         let path = directory.join(name).join(file.replace('/', "-"));
         let text = text.replace(
             FUNCTIONS,
@@ -30,4 +33,21 @@ pub(in crate::cli::new_cluster) fn assert_snapshots(name: &str, files: &[File]) 
             path.display()
         );
     }
+}
+
+/// Returns the commands of a script that look like our functions. ShellCheck does not notice an undefined one.
+fn called_functions(script: &str) -> impl Iterator<Item = &str> {
+    const BEFORE_COMMAND: [&str; 10] =
+        ["", "&&", "||", "|", "!", "{", "if", "then", "else", "until"];
+    let lines = script.lines().filter(|it| !it.trim().starts_with('#'));
+    lines.flat_map(|line| {
+        let words = Vec::from_iter(iter::once("").chain(line.split_whitespace()).chain([""]));
+        let commands = words.array_windows().filter_map(|&[before, word, after]| {
+            (BEFORE_COMMAND.contains(&before) && after != "=").then(|| word.trim_end_matches(';'))
+        });
+        Vec::from_iter(commands.filter(|it| {
+            let is_name = it.chars().all(|c| c.is_ascii_lowercase() || c == '_');
+            is_name && it.contains('_') && !it.starts_with("pg_")
+        }))
+    })
 }
