@@ -1,4 +1,4 @@
-//! The named checks from which a verdict is derived. `manual/internals.md` has their thresholds.
+//! The named checks from which a verdict is derived. `util::limits` has their thresholds.
 //!
 //! | check | module |
 //! |---|---|

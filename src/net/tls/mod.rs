@@ -7,7 +7,7 @@
 //! Files are read and handshakes are computed on the thread pool: one RSA signature takes longer
 //! on a small Raspberry Pi than a vote may wait.
 //!
-//! `backend` is the only module that uses rustls.
+//! `backend` is the only module that uses rustls. `VERIFICATION.md` lists the differences from OpenSSL.
 
 mod backend;
 mod server;
