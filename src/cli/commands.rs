@@ -70,7 +70,7 @@ pub(super) enum Command {
     /// List recent failovers and switchovers.
     #[command(after_help = paragraphs(&[
         "Each entry shows the old and new primary, the timeline, the time without a primary, and the cause. That time \
-         excludes a shutdown before the release of the leader key.",
+         includes the old primary's shutdown only in a switchover.",
         ASKS,
     ]))]
     History(ListArgs),
