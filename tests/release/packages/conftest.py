@@ -12,7 +12,7 @@ from release.packages.engine import Engine
 from framework.paths import ROOT, pg_witness
 
 from kit.build import trial
-from kit.common import target
+from kit.common import target, version
 
 
 @pytest.fixture(scope="session")
@@ -60,7 +60,7 @@ def today(tmp_path_factory):
     """The package of these sources, with `PG_WITNESS_BIN` or else a program that is not optimized."""
     if "PG_WITNESS_BIN" not in os.environ:
         subprocess.run(["cargo", "build", "--locked", "--quiet"], cwd=ROOT, check=True)
-    return releases.package(ROOT, os.path.abspath(pg_witness()), "99", tmp_path_factory.mktemp("today"))
+    return releases.package(ROOT, os.path.abspath(pg_witness()), version(), tmp_path_factory.mktemp("today"))
 
 
 @pytest.fixture(scope="session")

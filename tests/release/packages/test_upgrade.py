@@ -1,6 +1,7 @@
 """From the package of the latest release to today's and back, as a user does it."""
 
 import re
+import tomllib
 
 import pytest
 from contract import built, releases
@@ -15,15 +16,16 @@ ENVIRONMENT = "/etc/pg-witness/environment"
 VOTE_LIMIT_S = 10
 
 
-def apt_install(debian, package):
-    debian("env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "--yes", "--allow-downgrades",
+def apt_install(debian, package, *options):
+    # Until the version is raised, both packages have the same.
+    debian("env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "--yes", "--reinstall", *options,
            "--option", "Dpkg::Options::=--force-confold", debian.put(package, f"/root/{package.name}"))
 
 
-def change_to(package, debian, cluster):
+def change_to(package, debian, cluster, *options):
     """Node `b` is down, so each write needs the witness."""
     before = debian.unit("MainPID")
-    apt_install(debian, package)
+    apt_install(debian, package, *options)
     assert debian.unit("MainPID") not in (before, ["0"]), debian.journal()
     await_that(lambda: cluster.a.ask("propose", key=package.name, value="x", wait_s=1) == "SUCCESS",
                VOTE_LIMIT_S, cluster.describe)
@@ -32,7 +34,8 @@ def change_to(package, debian, cluster):
 
 def test_the_vote_outlives_an_upgrade_and_the_way_back(engine, today, tmp_path):
     release = releases.LATEST
-    old = releases.package(built.source(release), built.program(release), f"0~{release}", tmp_path)
+    version = tomllib.loads((built.source(release) / "Cargo.toml").read_text())["package"]["version"]
+    old = releases.package(built.source(release), built.program(release), version, tmp_path)
     with Debian(engine, "debian") as debian, Cluster(tmp_path, password="secret") as cluster:
         apt_install(debian, old)
         ServedWitness(cluster, debian)
@@ -45,4 +48,4 @@ def test_the_vote_outlives_an_upgrade_and_the_way_back(engine, today, tmp_path):
 
         change_to(today, debian, cluster)
         assert debian("stat", "--format=%U %a", CONFIG, ENVIRONMENT).stdout == "pg-witness 600\nroot 600\n"
-        change_to(old, debian, cluster)
+        change_to(old, debian, cluster, "--allow-downgrades")
