@@ -34,7 +34,8 @@ def summary(values: list[Any]) -> str:
     # A test with several runs records a list.
     values = [it for value in values for it in (value if isinstance(value, list) and value else [value])]
     if all(type(value) in (int, float) for value in values):
-        return f"{median(values):.1f} / {max(values):.1f}"
+        decimals = 3 if all(0 < value < 1 for value in values) else 1
+        return f"{median(values):.{decimals}f} / {max(values):.{decimals}f}"
     return ", ".join(dict.fromkeys(map(json.dumps, values)))
 
 

@@ -4,7 +4,7 @@ import json
 import os
 import sys
 import time
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -38,22 +38,31 @@ def clusters(witness):
     return json.loads(page)["status"]["clusters"] if page else []
 
 
+def await_all(witness, count, condition):
+    await_that(lambda: sum(map(condition, clusters(witness))) == count, 300, witness.log.read_text, every_s=2)
+
+
+@contextmanager
+def hosts_of_sites(folder):
+    """Yields a witness with a disk, and the servers of its sites. Nothing runs yet."""
+    with Network("m") as network, ExitStack() as stack:
+        witness = WitnessMachine("witness", network.machine("witness", 13), folder / "witness", print, NEWEST, "rust")
+        stack.enter_context(closing(witness))
+        Disk(witness.host, also=(STORE_DIR,))
+        yield witness, stack.enter_context(closing(SiteServers(witness.machine, folder)))
+
+
 def start(witness, servers, count, folder):
+    """Starts the sites from `site1` on, and waits until each has a Yes."""
     sites = [servers.generate(f"site{number}", number) for number in range(1, count + 1)]
     configs = [json.loads((site / "witness/pg-witness.json").read_text()) for site in sites]
     witness.host.install(WITNESS_CONFIG, json.dumps({**configs[0], "clusters": [it["clusters"][0] for it in configs]}))
     witness.start()
     servers.start(*sites)
-
-    def await_all(condition):
-        await_that(lambda: sum(map(condition, clusters(witness))) == count, 300, witness.log.read_text, every_s=2)
-
-    await_all(lambda it: bool(it["raft"] and it["raft"]["votes"] and it["raft"]["quorum"]))
+    await_all(witness, count, lambda it: bool(it["raft"] and it["raft"]["votes"] and it["raft"]["quorum"]))
     command = [sys.executable, Path(__file__).with_name("idle_patronis.py"), count]
     Process(command, folder / "patronis.log", servers.machine, env={"PYTHONPATH": str(ROOT / "tests")})
-    # A witness that has won the first election returns the leadership after a minute.
-    await_all(lambda it: it["failover"]["answer"] == "yes" and it["raft"]["state"] == "follower")
-    time.sleep(SETTLING_S)
+    await_all(witness, count, lambda it: it["failover"]["answer"] == "yes")
 
 
 def measure(witness, count):
@@ -92,11 +101,11 @@ def measure(witness, count):
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("count", COUNTS)
 def test_site_capacity(count, tmp_path, record_property):
-    with Network("m") as network, ExitStack() as stack:
-        witness = WitnessMachine("witness", network.machine("witness", 13), tmp_path / "witness", print, NEWEST, "rust")
-        stack.enter_context(closing(witness))
-        Disk(witness.host, also=(STORE_DIR,))
-        start(witness, stack.enter_context(closing(SiteServers(witness.machine, tmp_path))), count, tmp_path)
+    with hosts_of_sites(tmp_path) as (witness, servers):
+        start(witness, servers, count, tmp_path)
+        # A witness that has won the first election returns the leadership after a minute.
+        await_all(witness, count, lambda it: it["failover"]["answer"] == "yes" and it["raft"]["state"] == "follower")
+        time.sleep(SETTLING_S)
         figures = measure(witness, count)
     for row, figure in figures.items():
         record_property(row, round(figure, 2))
