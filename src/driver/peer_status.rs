@@ -141,6 +141,19 @@ impl Driver {
             .await;
     }
 
+    /// Calls [`Self::refresh_peers`] for several clusters at a time, so that the timeouts of their
+    /// unreachable peers do not add up.
+    pub async fn refresh_clusters(members: &[Rc<Self>]) {
+        let clusters = members.len();
+        let refresh =
+            |it: Rc<Self>| reactor::spawn(async move { it.refresh_peers(clusters).await });
+        for batch in members.chunks(limits::REFRESHED_CLUSTERS_MAX) {
+            for task in Vec::from_iter(batch.iter().cloned().map(refresh)) {
+                task.await;
+            }
+        }
+    }
+
     pub(super) async fn await_refresh(&self, asks_all: bool) {
         for peer in self.tell(|it| it.begin_refresh(asks_all)) {
             while self.ask(|it| it.is_refreshing(&peer)) {

@@ -194,7 +194,7 @@ impl Site {
 
     /// Assesses each cluster and passes it to `keep`, yielding in between.
     async fn look_at(&self, asked: &AskedClusters, mut keep: impl FnMut(Assessment)) {
-        refresh(&asked.running).await;
+        Driver::refresh_clusters(&asked.running).await;
         for it in &asked.not_started {
             keep(Assessment::not_started(&it.name, &it.self_addr, it.absence));
         }
@@ -259,7 +259,7 @@ impl Site {
     /// Returns the reason why this witness is not a connected voter, or `None` if it is one.
     pub(super) async fn unready(&self) -> Option<String> {
         let members = (self.members)();
-        refresh(&members).await;
+        Driver::refresh_clusters(&members).await;
         for ConfiguredCluster { name, .. } in (self.configured)() {
             let why = match members.iter().find(|member| *member.name == *name) {
                 Some(member) => member.unready(),
@@ -271,14 +271,6 @@ impl Site {
             smol::future::yield_now().await;
         }
         None
-    }
-}
-
-/// Refreshes each member's status of its peers.
-async fn refresh(members: &[Rc<Driver>]) {
-    for member in members {
-        member.refresh_peers(members.len()).await;
-        smol::future::yield_now().await;
     }
 }
 

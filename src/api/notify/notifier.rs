@@ -149,13 +149,13 @@ impl NotifierState {
         self.watch.borrow_mut().retain(&names);
         self.dispatcher.retain(&configured);
         let members = (self.sources.members)();
+        Driver::refresh_clusters(&members).await;
         for (name, folder) in &configured {
             let outbox = self.dispatcher.outbox(name, folder);
             self.recall(&outbox).await;
             let member = members.iter().find(|member| *member.name == **name);
             let cluster = match member {
                 Some(member) => {
-                    member.refresh_peers(members.len()).await;
                     let prober = &self.sources.prober;
                     let reports = prober.reports(name);
                     member.assess(&reports, prober.fresh())

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pg_witness::config::{Bind, ClusterConfig, Etcd3Config, ProbeConfig};
+use pg_witness::driver::Driver;
 use pg_witness::driver::offline::{self, Adopted};
 use pg_witness::failover::{Assessment, Failover, FailoverAnswer, Reason, VoteState};
 use pg_witness::probe::Prober;
@@ -397,6 +398,31 @@ fn concurrent_refreshes_await_the_pending_status() {
             condition(&witness).raft.reachable
         };
         assert_eq!(smol::future::zip(look(), look()).await, (2, 2));
+    });
+}
+
+#[test]
+fn silent_peers_of_several_clusters_cost_one_timeout() {
+    run(async {
+        let rig = Rig::new();
+        let mut clusters = Vec::new();
+        for _ in 0..limits::REFRESHED_CLUSTERS_MAX {
+            clusters.push(leading(&rig, &addresses()).await);
+        }
+        let members = Vec::from_iter(clusters.iter().map(|(it, _)| it.member.clone()));
+        let all_reach = |count| {
+            let mut witnesses = clusters.iter().map(|(it, _)| it);
+            witnesses.all(|it| condition(it).raft.reachable == count)
+        };
+        Driver::refresh_clusters(&members).await;
+        for (_, [lost, _]) in &clusters {
+            *lost.status.borrow_mut() = None;
+        }
+        Timer::after(limits::STATUS_FRESH * 2).await;
+        assert!(all_reach(3));
+        let refresh = Driver::refresh_clusters(&members);
+        let ended = reactor::within(limits::REFRESH_TIME_MAX * 3 / 2, refresh).await;
+        assert!(ended.is_some() && all_reach(2));
     });
 }
 
