@@ -4,6 +4,7 @@
 
 use std::io;
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
@@ -11,11 +12,12 @@ use pysyncobj::Key;
 use pysyncobj::address::Address;
 use pysyncobj::utility::StatusReply;
 use rustix::fs::Access;
+use smol::lock::Semaphore;
 
 use super::check::{ANSWER_TIME, CheckResult};
 use super::ports::{self, PortOwner};
 use super::{path_mtu, tls};
-use crate::config::{ADDING_PASSWORDS, ClusterConfig, Config};
+use crate::config::{ADDING_PASSWORDS, ClusterConfig, Config, HttpConfig};
 use crate::disk;
 use crate::driver::derive_keys;
 use crate::member::eligibility::passwords::Exposure;
@@ -25,58 +27,95 @@ use crate::transport::utility_client::ask_status;
 use crate::util::limits::CLOCK_MIN;
 use crate::util::logging;
 
-/// Looks at everything and hands each finding to `report` as it comes.
+/// The most clusters that are tested at a time, which bounds the sockets.
+const CLUSTERS_AT_ONCE: usize = 32;
+
+/// The limits that the tests of all clusters share.
+struct Permits {
+    clusters: Semaphore,
+    paths: Semaphore,
+}
+
+/// Runs all tests, and passes each result to `report` in the order of the configuration. The tests run
+/// concurrently, because each host that is down takes seconds.
 pub async fn check(config: &Config, mut report: impl FnMut(CheckResult)) {
     report(clock());
     if let Some(http) = &config.http {
         report(ports::page(http, &config.clusters).await);
     }
-    for cluster in &config.clusters {
-        let name = &cluster.name;
-        let mut say = |finding: CheckResult| {
-            report(CheckResult {
-                text: format!("{name}: {}", finding.text),
-                ..finding
-            });
-        };
-        say(folder(&cluster.data_dir));
-        let keys = derive_keys(cluster.password.clone()).await;
-        let listener = ports::raft_listener(cluster, &keys, config.http.as_ref()).await;
-        say(ports::raft(&cluster.bind(), listener).await);
-        if let Some(etcd3) = &cluster.etcd3 {
-            let is_running = listener != PortOwner::Other || disk::is_in_use(&cluster.data_dir);
-            let (listen, tls) = (&etcd3.listen, etcd3.tls.as_ref());
-            say(ports::store(listen, tls, &cluster.self_addr, is_running).await);
-        }
-        let partners = cluster.partner_addrs.iter().cloned();
-        // All at once: one that is down takes its time.
-        let asked: Vec<_> = partners
-            .map(|address| reactor::spawn(partner_and_path(address, keys.clone())))
-            .collect();
-        let mut replies = Vec::new();
-        for answer in asked {
-            let (findings, status) = answer.await;
-            findings.into_iter().for_each(&mut say);
-            replies.extend(status.clone());
-            let status = status.filter(|_| listener != PortOwner::Other);
-            if let Some(finding) = status.and_then(|it| not_dialling(&it, &cluster.self_addr)) {
-                say(finding);
+    let permits = Rc::new(Permits {
+        clusters: Semaphore::new(CLUSTERS_AT_ONCE),
+        paths: Semaphore::new(path_mtu::tests_at_once(config.clusters.len())),
+    });
+    let start = |cluster: &ClusterConfig| {
+        let (cluster, http, permits) = (cluster.clone(), config.http.clone(), permits.clone());
+        let (sender, results) = smol::channel::unbounded();
+        reactor::spawn(async move {
+            let say = |finding: CheckResult| {
+                let text = format!("{}: {}", cluster.name, finding.text);
+                let _ = sender.try_send(CheckResult { text, ..finding });
+            };
+            check_cluster(&cluster, http.as_ref(), &permits, say).await;
+        })
+        .detach();
+        results
+    };
+    let clusters = async {
+        for results in Vec::from_iter(config.clusters.iter().map(start)) {
+            while let Ok(result) = results.recv().await {
+                report(result);
             }
         }
-        unprotected(cluster, &replies).into_iter().for_each(say);
+    };
+    let ((), connections) = smol::future::zip(clusters, tls::connections(config)).await;
+    connections.into_iter().for_each(report);
+}
+
+/// Tests the directory, the ports and the partners of one cluster.
+async fn check_cluster(
+    cluster: &ClusterConfig,
+    http: Option<&HttpConfig>,
+    permits: &Rc<Permits>,
+    say: impl Fn(CheckResult),
+) {
+    let _permit = permits.clusters.acquire().await;
+    say(folder(&cluster.data_dir));
+    let keys = derive_keys(cluster.password.clone()).await;
+    let listener = ports::raft_listener(cluster, &keys, http).await;
+    say(ports::raft(&cluster.bind(), listener).await);
+    if let Some(etcd3) = &cluster.etcd3 {
+        let is_running = listener != PortOwner::Other || disk::is_in_use(&cluster.data_dir);
+        let (listen, tls) = (&etcd3.listen, etcd3.tls.as_ref());
+        say(ports::store(listen, tls, &cluster.self_addr, is_running).await);
     }
-    tls::connections(config).await.into_iter().for_each(report);
+    let partners = cluster.partner_addrs.iter().cloned();
+    let asked: Vec<_> = partners
+        .map(|address| reactor::spawn(partner_and_path(address, keys.clone(), permits.clone())))
+        .collect();
+    let mut replies = Vec::new();
+    for answer in asked {
+        let (findings, status) = answer.await;
+        findings.into_iter().for_each(&say);
+        replies.extend(status.clone());
+        let status = status.filter(|_| listener != PortOwner::Other);
+        if let Some(finding) = status.and_then(|it| not_dialling(&it, &cluster.self_addr)) {
+            say(finding);
+        }
+    }
+    unprotected(cluster, &replies).into_iter().for_each(say);
 }
 
 /// Tests a partner and, if it replies, the network path to it.
 async fn partner_and_path(
     address: Address,
     keys: Vec<Arc<Key>>,
+    permits: Rc<Permits>,
 ) -> (Vec<CheckResult>, Option<StatusReply>) {
     let key = keys.first().cloned();
     let (finding, status) = partner(address.clone(), keys).await;
     let mut findings = vec![finding];
     if status.is_some() {
+        let _permit = permits.paths.acquire().await;
         findings.push(path_mtu::check(address, key).await);
     }
     (findings, status)

@@ -64,6 +64,13 @@ enum PathDiagnosis {
     Unreliable,
 }
 
+/// Returns the number of paths that a host of this many clusters tests at a time. The tests share its
+/// network link with the running witness. Each needs [`REPLIES_BYTES`] within [`STEP_TIME_MAX`], which
+/// is less than the traffic of five idle clusters.
+pub fn tests_at_once(clusters: usize) -> usize {
+    2 + clusters / 5
+}
+
 /// Tests the path to and from a partner that has answered a `status` request.
 pub async fn check(partner: Address, key: Option<Arc<Key>>) -> CheckResult {
     let (host, port) = (partner.host().to_owned(), partner.port());

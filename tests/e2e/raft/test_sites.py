@@ -4,11 +4,14 @@ import contextlib
 import json
 import os
 import re
+import select
 import shutil
+import socket
 import subprocess
 import tempfile
 import threading
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
@@ -259,6 +262,27 @@ def form_group(name, hosts, **settings):
 
 def raft_of(host, name):
     return next(it["raft"] for it in host.status()["clusters"] if it["cluster"] == name) or {}
+
+
+def test_online_check_waits_for_all_sites_together_and_reports_them_in_order(tmp_path):
+    sites, names = Sites(tmp_path), ["east", "north", "south"]
+    with contextlib.ExitStack() as stack:
+        pool = stack.enter_context(ThreadPoolExecutor(1))
+        partners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in names]
+        for name, partner in zip(names, partners):
+            sites.write(name, partner_addrs=[f"127.0.0.1:{partner.getsockname()[1]}"])
+            partner.settimeout(60)
+        check = pool.submit(command, "check-config", "--online", sites.file)
+        connections = [stack.enter_context(it.accept()[0]) for it in partners]
+        hangups = select.poll()
+        for connection in connections:
+            hangups.register(connection, select.POLLRDHUP)
+        assert not hangups.poll(0), "a request timed out before the last one began"
+        for connection in reversed(connections):
+            connection.close()
+        status, output = check.result()
+    steps = [(name, step) for name in names for step in ("data_dir", "port", "partner")]
+    assert status == 1 and re.findall(r"(?:ok|failed) (\w+): (data_dir|port|partner) ", output) == steps, output
 
 
 @pytest.mark.long
