@@ -61,9 +61,17 @@ def full_history(site):
     for number in count, *range(1, count):
         old, new = ("pg1", "pg2") if (count - number) % 2 else ("pg2", "pg1")
         failover = {
-            **{"number": number, "path": f"/service/{site}", "from": old, "to": new, "timeline": number + 1},
-            **{"at-ms": int(time.time() - (count - number + 2) * 86_400) * 1000, "without-ms": 18_000},
-            **{"cause": "expired", "synchronous": True, "old-lsn": number << 24, "new-lsn": number << 24},
+            "number": number,
+            "path": f"/service/{site}",
+            "from": old,
+            "to": new,
+            "timeline": number + 1,
+            "at-ms": int(time.time() - (count - number + 2) * 86_400) * 1000,
+            "without-ms": 18_000,
+            "cause": "expired",
+            "synchronous": True,
+            "old-lsn": number << 24,
+            "new-lsn": number << 24,
         }
         record = json.dumps(failover).encode()
         body = struct.pack("<I", len(record)) + record
