@@ -14,8 +14,8 @@ from framework.patroni.scenario import scenario
 from framework.patroni.sites import FIRST_PORT
 
 RUNS = 5
-#: The limits of a command that awaits nothing, and of one that awaits a host's reply or its timeout.
-PROMPT_S, PATIENT_S = 1, 15
+#: The limits of a query, of a command that waits for other hosts, and of one that probes a host that is down.
+QUERY_S, WAITING_S, TIMEOUTS_S = 1, 8, 30
 #: A command that takes longer runs only once.
 REPEATED_UP_TO_S = 2
 
@@ -126,13 +126,16 @@ class Timings:
             seconds = median_s(command_s, self.member, command, bool(self.fault))
             self.add(command.removeprefix("pg-witness "), seconds, limit_s)
 
+    def probes(self):
+        self.commands(PROBES, TIMEOUTS_S if self.fault else WAITING_S)
+
     def inject(self, fault, cause):
         """Times the status that notices the fault. Later ones do not wait for a member that has missed a request."""
         # The cached replies of the members must have expired.
         time.sleep(limit("STATUS_FRESH"))
         cause()
         self.fault = fault
-        self.add("the first status", command_s(self.member, "pg-witness status", True), PATIENT_S)
+        self.add("the first status", command_s(self.member, "pg-witness status", True), WAITING_S)
 
     def check(self, speed_limit):
         for row in sorted(self.rows, key=lambda it: it[1] > it[2]):
@@ -153,15 +156,15 @@ def test_on_a_witness(count, tmp_path, speed_limit):
 
         timings, member = Timings(witness), f"{witness.machine.address}:{FIRST_PORT + 1}"
         of_one_site = "status site1", "dcs list --cluster site1", "dcs get leader --cluster site1"
-        timings.commands((*QUERIES, *of_one_site, f"raft status {member}", f"raft members {member}"), PROMPT_S)
-        timings.commands(PROBES, PATIENT_S)
+        timings.commands((*QUERIES, *of_one_site, f"raft status {member}", f"raft members {member}"), QUERY_S)
+        timings.probes()
         if count == 1:
-            timings.commands(OFFLINE, PROMPT_S)
+            timings.commands(OFFLINE, QUERY_S)
         for path in PATHS:
-            timings.add(f"GET /{path}", median_s(request_s, witness, path), PROMPT_S)
+            timings.add(f"GET /{path}", median_s(request_s, witness, path), QUERY_S)
         timings.inject("all sites cut off", lambda: servers.machine.isolate("drop"))
-        timings.commands(["status"], PROMPT_S)
-        timings.commands(PROBES, PATIENT_S)
+        timings.commands(["status"], QUERY_S)
+        timings.probes()
     timings.check(speed_limit)
 
 
@@ -170,9 +173,9 @@ def test_on_a_server(s, speed_limit):
     lost, timings = s.primary(), Timings(s.standby())
 
     def measure():
-        timings.commands(["list"], PATIENT_S, "patronictl")
-        timings.commands((*QUERIES, "dcs list", "raft status", "raft members"), PROMPT_S)
-        timings.commands(PROBES, PATIENT_S)
+        timings.commands(["list"], TIMEOUTS_S, "patronictl")
+        timings.commands((*QUERIES, "dcs list", "raft status", "raft members"), QUERY_S)
+        timings.probes()
 
     measure()
     timings.inject("other server off", lost.crash)
