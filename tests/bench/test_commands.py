@@ -6,7 +6,7 @@ import time
 from statistics import median
 
 import pytest
-from bench.test_site_capacity import hosts_of_sites, start
+from bench.test_site_capacity import COUNTS, hosts_of_sites, start
 from bench.test_witness_footprint import number_in
 from framework.patroni.host import STORE_DIR
 from framework.patroni.options import LIGHT
@@ -144,8 +144,7 @@ class Timings:
 
 @pytest.mark.benchmark
 @pytest.mark.timeout(900)
-# Up to REFRESHED_CLUSTERS_MAX sites, a status asks the members of each.
-@pytest.mark.parametrize("count", [1, limit("REFRESHED_CLUSTERS_MAX"), 30])
+@pytest.mark.parametrize("count", COUNTS)
 def test_on_a_witness(count, tmp_path, speed_limit):
     with hosts_of_sites(tmp_path) as (witness, servers):
         for site in (f"site{number + 1}" for number in range(count)):
@@ -165,6 +164,16 @@ def test_on_a_witness(count, tmp_path, speed_limit):
         timings.inject("all sites cut off", lambda: servers.machine.isolate("drop"))
         timings.commands(["status"], QUERY_S)
         timings.probes()
+    timings.check(speed_limit)
+
+
+@pytest.mark.benchmark
+@pytest.mark.timeout(900)
+def test_on_the_largest_witness_whose_status_asks_all_members(tmp_path, speed_limit):
+    with hosts_of_sites(tmp_path) as (witness, servers):
+        start(witness, servers, limit("REFRESHED_CLUSTERS_MAX"), tmp_path)
+        timings = Timings(witness)
+        timings.inject("all sites cut off", lambda: servers.machine.isolate("drop"))
     timings.check(speed_limit)
 
 
