@@ -43,6 +43,8 @@ pub(super) struct Connection {
     pub(super) received_bytes: u64,
     /// The free space that the consumer's host has last advertised.
     pub(super) window_bytes: u64,
+    /// How long the sender has waited for that space, in all waits that have ended.
+    pub(super) throttled: Duration,
 }
 
 /// One observation of a logical WAL sender.
@@ -106,7 +108,8 @@ impl Progress {
             read_limit: 0,
             window_bytes_max: sender.connection.window_bytes,
             congested: Duration::ZERO,
-            is_consumer_alive: false,
+            // A slow consumer's next read can be due after more than the short limit.
+            is_consumer_alive: sender.connection.throttled >= IDLE_TIME,
         }
     }
 
@@ -190,7 +193,7 @@ mod tests {
 
     #[test]
     fn sender_is_ended_only_when_it_does_nothing_new() {
-        let cases: [(&str, Behaviour, Option<u64>); 12] = [
+        let cases: [(&str, Behaviour, Option<u64>); 13] = [
             ("finished", spin, Some(4)),
             (
                 "floods keepalives",
@@ -211,6 +214,15 @@ mod tests {
                 |it, s| {
                     it.connection.queued_bytes = MB;
                     it.connection.accepted_bytes = (s + 8) / 10 * MB;
+                },
+                None,
+            ),
+            (
+                "has been reading in steps, and has just made one",
+                |it, s| {
+                    it.connection.queued_bytes = MB;
+                    it.connection.accepted_bytes = s / 10 * MB;
+                    it.connection.throttled = Duration::from_secs(10);
                 },
                 None,
             ),

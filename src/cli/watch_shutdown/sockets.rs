@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Duration;
 
 use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 
@@ -75,11 +76,14 @@ fn request(family: u8) -> Vec<u8> {
 /// Parses `struct inet_diag_msg`, and `struct tcp_info`, which has the window since Linux 5.4.
 fn tcp(message: &[u8]) -> Option<(u32, Connection)> {
     let info = attribute(message.get(72..)?, INET_DIAG_INFO)?;
+    let window_limited = Duration::from_micros(field(info, 176).map_or(0, u64::from_ne_bytes));
+    let since_data_sent = Duration::from_millis(u32_at(info, 44)?.into());
     let connection = Connection {
         queued_bytes: u32_at(message, 60)?.into(),
         accepted_bytes: u64::from_ne_bytes(field(info, 120)?),
         received_bytes: u64::from_ne_bytes(field(info, 128)?),
         window_bytes: u32_at(info, 228).unwrap_or(0).into(),
+        throttled: window_limited.saturating_sub(since_data_sent),
     };
     Some((u32_at(message, 68)?, connection))
 }

@@ -1,6 +1,7 @@
 """`watch-shutdown` and the WAL senders of one real server. tests/e2e/failover/test_planned_work.py has a switchover."""
 
 import os
+import re
 import signal
 import time
 
@@ -123,6 +124,27 @@ def test_slow_consumer_receives_every_change(prepare, conninfo, rows, changes_pe
     it.begin()
     assert it.finish(120) > SHORT_S and ENDED in it.watch.log.read_text()
     await_rows(consumer, rows)
+
+
+def test_consumer_that_reads_less_than_a_step_of_tcp_in_3_s_receives_every_change(prepare):
+    it = prepare()
+    # The kernel would deliver a backlog that fits into the socket even after the sender's end.
+    it.server.host.shell("sysctl -w net.ipv4.tcp_wmem='4096 16384 131072'")
+    consumer = it.consume(TCP, 25)
+    it.insert(1200)
+
+    def sent():
+        return re.findall(r"bytes_acked:(\d+)", it.server.host.shell("ss -Htni sport = 5432").stdout)
+
+    def has_read_after_a_pause():
+        began, before = time.monotonic(), sent()
+        await_that(lambda: sent() != before, 30, "the consumer's next read")
+        return time.monotonic() > began + 3
+
+    await_that(has_read_after_a_pause, 30, "a long step")
+    it.begin()
+    it.finish(120)
+    await_rows(consumer, 1200)
 
 
 def test_slow_pg_recvlogical_receives_every_change_and_exits_by_itself(prepare):
