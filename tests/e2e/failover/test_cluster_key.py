@@ -290,6 +290,7 @@ def test_securing_locks_out_no_replica(s, has_patroni):
     else:
         shell(replica.node, "cat /etc/patroni/next.crt >> /etc/postgresql/cluster.crt")
     assert FINISHED in [services.run(s, *it) for it in turns * len(turns)][-1]
+    assert ("wal_keep_size" in dynamic(s)["postgresql"]["parameters"]) == has_patroni
     assert not has_patroni or replica.node.rest_api_url("").startswith("https:")
     s.switch_over(primary, standby)
     replica.await_current()

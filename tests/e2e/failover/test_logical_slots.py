@@ -1,12 +1,16 @@
 """When a logical slot that Patroni has copied to the standby keeps its unconsumed changes, and when it skips them."""
 
 from framework import paths
+from framework.patroni.administration import README, await_redundancy, await_status, cut_power
 from framework.patroni.cluster import Cluster, await_that
 from framework.patroni.node import Node
 from framework.patroni.options import NEWEST, OLDEST
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster
 from framework.process import Process
+
+from .test_generated import follow_advice
+from .test_rewind_slot import MUCH_MB, await_advance, write_wal
 
 
 def restart_lsn(s: Cluster, node: Node) -> int:
@@ -81,3 +85,26 @@ def test_copied_slot_skips_changes_until_it_has_advanced(s: Cluster, copy_is: st
     assert s.query(primary, count) == "1"
     s.switch_over(primary, standby)
     assert s.query(standby, count) == ("1" if copy_is == "advanced" else "0")
+
+
+@scenario(**README, parameters={"wal_level": "logical"})
+def test_lagging_consumer_keeps_its_changes_on_a_rewound_server(s: Cluster) -> None:
+    """Patroni stops that server to copy the slot, and the shutdown removes the WAL that nothing keeps."""
+    old, new = s.await_well(), s.standby()
+    s.configure({"slots": {"cdc": {"type": "logical", "database": s.database, "plugin": "test_decoding"}}})
+    copied = await_that(lambda: restart_lsn(s, new), 120, s.describe, every_s=0.5)
+    follow_advice(s, "wal_keep_size=1024MB")
+    await_status(s, "wal_keep_size is less", is_present=False)
+    await_redundancy(s)
+    consume_until_advanced(s, old, new, copied)
+    s.query(old, "CHECKPOINT")
+    s.query(old, "SELECT pg_logical_emit_message(true, '', 'unconsumed')")
+    write_wal(old, MUCH_MB)
+    await_advance(s)
+    cut_power(s)
+    await_that(lambda: "pg_rewind exit code=0" in old.log.read_text(), 120, s.describe)
+    await_that(lambda: restart_lsn(s, old), 120, s.describe, every_s=0.5)
+    await_redundancy(s)
+    s.switch_over(new, old)
+    count = "SELECT count(*) FROM pg_logical_slot_peek_changes('cdc', NULL, NULL) WHERE data LIKE '%unconsumed%'"
+    assert s.query(old, count) == "1"

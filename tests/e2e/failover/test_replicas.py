@@ -15,6 +15,7 @@ from framework.patroni.trial import await_yes
 from framework.patroni.trouble import cluster, page, paste
 
 from .test_lapses import RECOMMENDED, await_alarm
+from .test_rewind_slot import MUCH_MB, await_advance, write_wal
 from .test_runbooks import NEW_ADDRESS, copy_patronis_file
 
 
@@ -143,6 +144,24 @@ def test_replica_with_patroni(s):
         old.crash()
         s.await_failover(old)
     replica.lose_main_site("Promoting it without a DCS")
+
+
+@scenario(**LIGHT, ends_degraded=True)
+def test_replica_that_was_ahead_is_rewound_long_after_a_checkpoint(s):
+    """Patroni gives no permanent slot to a member with `nofailover`."""
+    replica = Replica(s)
+    replica.start_with_patroni()
+    old, new = s.primary(), s.standby()
+    await_advance(s)
+    write_wal(old, MUCH_MB)
+    replica.await_current()
+    others = [new.machine, s.witness.machine]
+    with old.machine.partitioned(others, "drop"), replica.node.machine.partitioned(others, "drop"):
+        s.await_failover(old)
+    log = replica.node.log.read_text
+    await_that(lambda: "pg_rewind exit code" in log(), 150, s.describe, every_s=2)
+    assert "pg_rewind exit code=0" in log(), log()[-3000:]
+    replica.await_current()
 
 
 @scenario(**LIGHT, ends_degraded=True)

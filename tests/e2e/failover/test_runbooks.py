@@ -116,6 +116,8 @@ def test_runbook_add_data_node(s, layout):
     s.await_unchanged(primary)
     after = dynamic_configuration(s)
     del after["postgresql"]["pg_hba"][:2]
+    assert after["postgresql"]["parameters"].pop("wal_keep_size") == s.query(primary, "SHOW max_wal_size")
+    before["postgresql"]["parameters"].pop("wal_keep_size", None)
     assert after == before
     fail_over_to(s, new)
 

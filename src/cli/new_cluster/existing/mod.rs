@@ -234,7 +234,11 @@ impl ExistingServer {
 
     pub(super) fn parameters_yaml(&self) -> String {
         let mut text = String::from("\n        # Patroni would override these in postgresql.conf.");
-        let kept_mb = self.number("wal_keep_size");
+        let mut kept_mb = self.number("wal_keep_size");
+        // A rewound server would otherwise remove the WAL of a logical slot before Patroni has copied that slot.
+        if self.slots.iter().any(|[.., plugin]| !plugin.is_empty()) {
+            kept_mb = kept_mb.max(self.number("max_wal_size"));
+        }
         if kept_mb > WAL_KEEP_MB {
             text += &format!("\n        wal_keep_size: {kept_mb}MB");
         }

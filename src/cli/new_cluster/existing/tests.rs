@@ -129,6 +129,14 @@ fn files_of_the_commit_guard_are_neither_required_nor_copied() {
 }
 
 #[test]
+fn only_a_server_with_a_logical_slot_keeps_max_wal_size_of_wal() {
+    let mut server = inspected("setting|max_wal_size|3000").unwrap();
+    assert!(server.parameters_yaml().contains("wal_keep_size: 3000MB"));
+    server.slots.retain(|[name, ..]| name != "cdc");
+    assert!(server.parameters_yaml().contains("wal_keep_size: 2048MB"));
+}
+
+#[test]
 fn report_names_each_change_and_each_omission() {
     let text = instructions::text(&cluster("setting|wal_level|minimal\nreceiver|barman"));
     for part in [

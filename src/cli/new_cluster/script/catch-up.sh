@@ -200,6 +200,10 @@ rewind_slot_obstacle() {
         echo 'use_slots is off'
     elif python 'import sys; from patroni.version import __version__ as it; sys.exit(int(it.split(".")[0]) >= 4)'; then
         echo 'this Patroni drops the slot of an absent standby'
+    elif [ "$(ctl list --format tsv | wc -l)" -gt 3 ]; then
+        echo 'the slot does not protect a third member'
+    elif has "$dynamic" 'slots\.[^=]*\.plugin='; then
+        echo "the slot does not keep the WAL for Patroni's copy of a logical slot"
     elif ! has "$dynamic" 'postgresql.parameters.max_slot_wal_keep_size=[1-9]'; then
         echo 'the dynamic configuration has no max_slot_wal_keep_size'
     else
