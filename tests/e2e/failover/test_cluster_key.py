@@ -4,31 +4,35 @@ import json
 import re
 import socket
 import ssl
+from contextlib import suppress
 from itertools import count
 
+import pytest
 import yaml
 from contract import built
 from framework import clock, generated, paths
 from framework.certificates import Authority
 from framework.patroni import faults, judgement, layouts, replacement, services
-from framework.patroni.administration import await_status, cut_power, shell, sql
+from framework.patroni.administration import await_redundancy, await_status, cut_power, shell, sql
 from framework.patroni.cluster import await_that
 from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from framework.patroni.installation import PROXY_PORT
 from framework.patroni.node import REST_PORT, unverified_tls
 from framework.patroni.options import LIGHT, NEWEST, OLDEST
-from framework.patroni.proxies import HAPROXY_FILE, Proxies, ProxyRunbook
-from framework.patroni.runbook import EXAMPLE_ADDRESSES, Runbook
+from framework.patroni.proxies import HAPROXY_FILE, KEEPALIVED_FILE, Proxies, ProxyRunbook
+from framework.patroni.runbook import EXAMPLE_ADDRESSES, CommandFailed, Runbook
 from framework.patroni.scenario import rotate, scenario
 
 from .test_catch_up import INTERRUPTER, SCRIPT, catch_up, dynamic, postmasters, upgrade
 from .test_encryption import await_new_connections, fail_over_and_rewind, self_signed
+from .test_generated import outlast_dcs_outage
 from .test_haproxy import assert_sessions_survive
 from .test_replicas import Replica
 from .test_rolling_upgrade import ORDER, PREVIOUS, PreviousRelease, change_to, install
 from .test_runbooks import WithTls
 
 SECURING = ("upgrading.md", "Securing a cluster of 0.9.0")
+UPDATING = ("upgrading.md", "Updating HAProxy")
 CHANGING = ("maintenance.md", "Changing the cluster's key")
 SECURE, INSTALL = f"{SCRIPT} --proxies-ready", "pg-witness cluster-key install"
 FINISHED = "All members have finished"
@@ -95,7 +99,7 @@ def tls_settings(patroni, pg_witness):
 
 def update_haproxy(s):
     assert "help updating-haproxy" in catch_up(s.standby())
-    ProxyRunbook(s, "upgrading.md", "Updating HAProxy", **s.nodes).run()
+    ProxyRunbook(s, *UPDATING, **s.nodes).run()
     # The former HAProxy process ends its sessions after five seconds.
     s.proxied.await_writes(30)
     assert_sessions_survive(s, faults.PATRONI_FROZEN, 5)
@@ -308,6 +312,35 @@ def test_failover_works_after_each_step_of_the_securing(s):
         printed = services.run(s, node, SECURE)
         cut_power(s)
         s.await_well()
+    assert FINISHED in printed
+
+
+@scenario(**OLD)
+def test_failsafe_mode_works_and_proxies_refuse_their_last_steps_during_the_securing(s):
+    primary, standby = upgrade(s)
+    s.addon(Proxies).start_keepalived((built.source(PREVIOUS) / "src/manual/clients.md").read_text())
+
+    def assert_refused(section, step):
+        files = [s.client_host.path(HAPROXY_FILE), primary.host.path(KEEPALIVED_FILE)]
+        book, before = ProxyRunbook(s, *section), [it.read_text() for it in files]
+        book.skip(through=step - 1)
+        with pytest.raises(CommandFailed):
+            book.run()
+        with suppress(CommandFailed):
+            book.run(through=step)
+        assert [it.read_text() for it in files] == before
+
+    book = ProxyRunbook(s, *SECURING)
+    assert_refused(UPDATING, 1)
+    book.run(through=1)
+    copy_key(primary, standby)
+    book.run(through=4)
+    assert_refused(SECURING, 6)
+    assert_refused(UPDATING, 1)
+    for node in (standby, primary, standby, primary):
+        printed = services.run(s, node, SECURE)
+        outlast_dcs_outage(s, primary)
+        await_redundancy(s)
     assert FINISHED in printed
 
 

@@ -4,7 +4,8 @@ import re
 
 import pytest
 from framework import clock
-from framework.patroni import advice, layouts
+from framework.patroni import advice, faults, layouts
+from framework.patroni.administration import await_redundancy, cut_power
 from framework.patroni.advice import status as _status
 from framework.patroni.cluster import await_that
 from framework.patroni.host import DATABASE_DISK, SCOPE, STORE_DIR
@@ -318,6 +319,23 @@ def test_moving_to_new_addresses(s, speed_limit, layout):
         book.commands += empty_dcs.commands
     book.run()
     _finish(s, book, primary, configuration, speed_limit)
+
+
+@scenario(**LIGHT, formed=False)
+def test_converted_cluster_has_failsafe_mode_and_a_failover_at_its_new_addresses(s):
+    """Both need TLS between the servers, whose certificate names no address."""
+    layouts.start_converted(s)
+    book = _move_all(s)
+    book.run()
+    book.report()
+    primary = s.primary()
+    demotions = primary.demotions()
+    with faults.DCS_STOPPED(s, primary):
+        s.endure(120)
+    assert s.await_well() is primary and primary.demotions() == demotions
+    old = cut_power(s)
+    await_redundancy(s)
+    assert "pg_rewind exit code=0" in old.log.read_text()
 
 
 @pytest.mark.timed
