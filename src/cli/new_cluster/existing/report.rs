@@ -64,7 +64,7 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
     }
     lines.push("wal_sender_timeout becomes 4s, except for logical replication. Keepalives end a dead session after 20 s.".into());
     match server.slot_limit_mb() {
-        None => lines.push("A slot that retains more WAL than a quarter of the disk is invalidated.".into()),
+        None => lines.push("A slot that retains more WAL than a quarter of the disk, or than most of its free space, is invalidated.".into()),
         Some(mb) if mb != server.number("max_slot_wal_keep_size") => lines.push(format!(
             "max_slot_wal_keep_size becomes {mb}MB, because a slot keeps that much WAL for pg_rewind."
         )),

@@ -349,6 +349,9 @@ keep_neighbors() {
         net.ipv4.conf.all.arp_evict_nocarrier 1 0 net.ipv6.conf.all.ndisc_evict_nocarrier 1 0
 }
 
+# wal_room_mb DIRECTORY: prints the size to which the WAL in DIRECTORY can grow, with a quarter of the free space to spare.
+wal_room_mb() { echo $(($(du -sm "$1/" | cut -f 1) + $(df -Pm "$1/" | awk 'NR == 2 {print $4}') * 3 / 4)); }
+
 # Ends a connection to a host that has lost power after a minute instead of two hours. Patroni has no timeout of its own
 # for that.
 shorten_keepalive() {

@@ -115,9 +115,18 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     if existing.is_none_or(|it| it.slot_limit_mb().is_none()) {
         let directory = existing.map_or(cluster.os.postgres_home(), ExistingServer::wal_disk);
         let least = existing.map_or(SLOT_LIMIT_MB_MIN, ExistingServer::slot_limit_mb_min);
+        // Until the standby joins, the slot for pg_rewind retains WAL up to this limit.
+        let wal = existing.filter(|_| cluster.has_database(host));
+        let (variable, cap) = wal.map_or((String::new(), ""), |it| {
+            let wal = shell_word(&format!("{}/pg_wal", it.data_dir));
+            (
+                format!("-v room=\"$(wal_room_mb {wal})\" "),
+                "if (room < mb) mb = room; ",
+            )
+        });
         commands.extend([
             format!(
-                "quarter_of_disk=$(df -Pm {} | awk 'NR == 2 {{mb = int($2 / 4); print (mb < {least} ? {least} : mb)}}')",
+                "quarter_of_disk=$(df -Pm {} | awk {variable}'NR == 2 {{mb = int($2 / 4); {cap}print (mb < {least} ? {least} : mb)}}')",
                 shell_word(directory)
             ),
             "sed -i \"s/\\(max_slot_wal_keep_size:\\).*/\\1 ${quarter_of_disk:?}MB/\" patroni.yml"

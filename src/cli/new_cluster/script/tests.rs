@@ -2,15 +2,19 @@ use std::fs;
 
 use super::snapshots::assert_snapshots;
 use super::{FUNCTIONS, SITE, TAKEOVER, text};
+use crate::cli::new_cluster::existing::tests::inspected;
 use crate::cli::new_cluster::tests::{ORDERS, ordered};
-use crate::cli::new_cluster::{ClusterSecrets, files, patroni, write};
+use crate::cli::new_cluster::{ClusterSecrets, NewCluster, files, patroni, write};
 use crate::patroni::settings::catch_up;
 
 /// Runs the lines of the first server's script that contain `word`, after `prelude`, and returns
 /// their output.
 fn run_script(words: &str, word: &str, prelude: &str) -> String {
-    let cluster = ordered(words).unwrap();
-    let text = text(&cluster, &cluster.servers[0]);
+    run_script_of(&ordered(words).unwrap(), word, prelude)
+}
+
+fn run_script_of(cluster: &NewCluster, word: &str, prelude: &str) -> String {
+    let text = text(cluster, &cluster.servers[0]);
     let commands = Vec::from_iter(text.lines().filter(|it| it.contains(word))).join("\n");
     let mut shell = std::process::Command::new("sh");
     let output = shell
@@ -35,6 +39,26 @@ fn script_limits_slots_to_a_quarter_of_the_disk() {
     let after = run_script(ORDERS, "quarter_of_disk", &prelude);
     assert_ne!(after, before);
     assert_eq!(after, before.replace("size: 4GB\n", "size: 25000MB\n"));
+}
+
+#[test]
+fn slots_of_a_converted_server_fit_into_its_free_space() {
+    let mut cluster = ordered(ORDERS).unwrap();
+    cluster.existing = Some(inspected("setting|max_wal_size|1024").unwrap().into());
+    for (free_mb, wal_mb, limit_mb) in [
+        (60_000, 1000, 25_000),
+        (20_000, 1000, 16_000),
+        (4000, 20_000, 23_000),
+        (1000, 16, 1024),
+    ] {
+        let prelude = format!(
+            r#"df() {{ printf 'Filesystem\n/dev/sda1 100000 9 {free_mb}\n'; }}
+            du() {{ printf '{wal_mb}\tpg_wal\n'; }}
+            sed() {{ echo "$quarter_of_disk"; }}"#
+        );
+        let limit = run_script_of(&cluster, "quarter_of_disk", &prelude);
+        assert_eq!(limit, format!("{limit_mb}\n"));
+    }
 }
 
 #[test]

@@ -81,7 +81,7 @@ systemctl daemon-reload
 # Start Patroni.
 add postgres cluster.crt /etc/patroni/cluster.crt
 add postgres cluster.key /etc/patroni/cluster.key
-quarter_of_disk=$(df -Pm /var/lib/postgresql/15/main | awk 'NR == 2 {mb = int($2 / 4); print (mb < 0 ? 0 : mb)}')
+quarter_of_disk=$(df -Pm /var/lib/postgresql/15/main | awk -v room="$(wal_room_mb /var/lib/postgresql/15/main/pg_wal)" 'NR == 2 {mb = int($2 / 4); if (room < mb) mb = room; print (mb < 0 ? 0 : mb)}')
 sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
 exclude_from_automatic_updates
 wrap_base_backup
