@@ -15,6 +15,9 @@ from framework.patroni.scenario import ANY_ROLE, scenario
 #: A fault lasts at least for the first time, which exceeds the `ttl`. If writes do not resume, it lasts for the second.
 FAULT_MIN_S, FAULT_MAX_S = 30, 60
 
+#: A standby whose connection waits for TCP's next retransmission needs 13 s after its cable is plugged in, instead of 7 s.
+REPLUGGED_REDUNDANCY_MAX_S = 10
+
 #: systemd or Patroni restarts these processes, so redundancy is timed from the fault.
 SELF_HEALING = [
     faults.POSTGRES_KILLED,
@@ -77,6 +80,8 @@ def test_single_fault(s: Cluster, role: str, fault: faults.Fault, leader: str, s
     measure(s, role, fault, leader)
     if s.witness.ours:
         speed_limit("proxied", s.seen["proxied"], limit_s(f"{role}: {fault}"))
+        if (role, fault) == ("standby", faults.UNPLUGGED):
+            speed_limit("redundant", s.seen["redundant"], REPLUGGED_REDUNDANCY_MAX_S)
 
 
 @scenario(**{**MEASURED, "disks": "separate", "peer": None})

@@ -6,6 +6,7 @@ import json
 import re
 import shlex
 import socket
+import time
 
 import pytest
 import yaml
@@ -103,11 +104,31 @@ def test_keepalive_is_shortened_unless_the_operator_has_chosen(host, preparation
 
 
 def test_manual_has_the_settings_for_a_link_that_flaps(host):
-    run(host, lines_of(host, "", "^keep_neighbors"))
+    run(host, lines_of(host, "", "_neighbors"))
     saved = run(host, "grep -v '^#' /etc/sysctl.d/10-patroni-neighbors.conf").split()
     manual = (ROOT / "src/manual/manual-setup.md").read_text()
-    assert len(saved) == 2 and all(f"    {it}\n" in manual for it in saved)
-    assert [run(host, f"sysctl -n {it.partition('=')[0]}").strip() for it in saved] == ["0", "0"]
+    assert len(saved) == 6 and all(f"    {it}\n" in manual for it in saved)
+    for name, value in (it.split("=") for it in saved):
+        assert run(host, f"sysctl -n {name.replace('*', 'eth0')}").strip() == value
+
+
+@pytest.mark.parametrize("unplugged_s", [2.2, 7.2])
+def test_connection_resumes_as_soon_as_the_link_returns(host, network, unplugged_s):
+    """By default, the next ARP request is due 0.8 s later. TCP's next retransmission is due 1 s and 6 s later."""
+    run(host, lines_of(host, "", "_neighbors"))
+    peer = network.machine("pg2", 12)
+    with (
+        peer.do(lambda: socket.create_server(("", 5432))) as listener,
+        host.machine.do(lambda: socket.create_connection((peer.address, 5432), 10)) as sender,
+        listener.accept()[0] as receiver,
+    ):
+        host.machine.unplug()
+        await_that(lambda: "state DOWN" in run(host, "ip link show eth0"), 10, "the loss of the carrier")
+        sender.send(b"x")
+        time.sleep(unplugged_s)
+        host.machine.plug()
+        receiver.settimeout(0.5)
+        assert receiver.recv(1) == b"x"
 
 
 @pytest.mark.parametrize(

@@ -95,7 +95,7 @@ def prepare_server(node: Node, directory: Path) -> None:
     script = directory / "install.sh"
     functions = (
         r"add \S+ \S+\.(?:crt|key|secret)|turn_ssl_on|provide_certificate|\. \./sizing|size_memory|.* size_cluster|wrap_postgres"
-        r"|wrap_base_backup|shorten_keepalive|keep_neighbors"
+        r"|wrap_base_backup|shorten_keepalive|solicit_neighbors_sooner"
     )
     lines = re.findall(rf"(?m)^(?:{functions})\b.*", script.read_text() if script.exists() else "")
     if lines:

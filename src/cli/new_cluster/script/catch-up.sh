@@ -257,7 +257,7 @@ record_run() {
 }
 
 update_kernel() {
-    keep_neighbors
+    solicit_neighbors_sooner
     [ -z "$settings" ] || changed "with $sysctl_file, this host responds at once when its link returns."
 }
 

@@ -321,18 +321,18 @@ open(file, "w", newline="").write(text[:first.index] + entry + separator + text[
 }
 
 # tune_kernel FILE TOPIC [SETTING DEFAULT VALUE]...: applies each VALUE, and saves it in FILE, unless the operator has
-# chosen one. Files with later names take precedence at a boot.
+# chosen one. A * in SETTING stands for every interface. Files with later names take precedence at a boot.
 tune_kernel() {
     sysctl_file=/etc/sysctl.d/$1 topic=$2 settings=
     [ ! -e "$sysctl_file" ] || return 0
     shift 2
     while [ $# != 0 ]; do
-        setting=/proc/sys/$(echo "$1" | tr . /)
-        current=$(cat "$setting" 2>/dev/null || echo "$2")
-        if [ "$current" != "$2" ] && [ "$current" != "$3" ] ||
+        paths=/proc/sys/$(echo "$1" | tr . /)
+        # shellcheck disable=SC2086 # The shell expands the pattern.
+        if grep -qsvxF -e "$2" -e "$3" $paths ||
             grep -qsE "^\s*-?$1\s*=" /etc/sysctl.conf /etc/sysctl.d/*.conf /usr/lib/sysctl.d/*.conf; then
             echo "Kept: your value of $1."
-        elif (echo "$3" > "$setting") 2>/dev/null; then
+        elif echo "$3" | tee $paths >/dev/null 2>&1; then
             settings="$settings $1=$3"
         else
             echo "Note: cannot set $1 to $3 on this host; see pg-witness help $topic."
@@ -343,10 +343,15 @@ tune_kernel() {
     [ -z "$settings" ] || write "$sysctl_file" "# See pg-witness help $topic." $settings
 }
 
-# Without these, a host that regains its link stays mute until its next ARP request, for up to a second.
-keep_neighbors() {
-    tune_kernel 10-patroni-neighbors.conf a-link-that-flaps \
-        net.ipv4.conf.all.arp_evict_nocarrier 1 0 net.ipv6.conf.all.ndisc_evict_nocarrier 1 0
+# A host that regains its link stays mute until its next ARP request. These settings send five a second instead of one,
+# and still give up after 3 s. The kernel must forget its neighbors when the link fails: only then does it queue the
+# packets, and keep TCP from doubling the time between its retransmissions.
+solicit_neighbors_sooner() {
+    set --
+    for neighbors in 'net.ipv4.neigh.*' 'net.ipv6.neigh.*'; do
+        set -- "$@" "$neighbors.mcast_solicit" 3 15 "$neighbors.ucast_solicit" 3 15 "$neighbors.retrans_time_ms" 1000 200
+    done
+    tune_kernel 10-patroni-neighbors.conf a-link-that-flaps "$@"
 }
 
 # wal_room_mb DIRECTORY: prints the size to which the WAL in DIRECTORY can grow, with a quarter of the free space to spare.

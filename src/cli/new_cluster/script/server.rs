@@ -153,7 +153,7 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         "wrap_base_backup".into(),
         "wrap_postgres patroni.yml".into(),
         "shorten_keepalive".into(),
-        "keep_neighbors".into(),
+        "solicit_neighbors_sooner".into(),
         "configure_patronictl".into(),
         "systemctl enable patroni".into(),
         "# From the next command on, a reboot starts Patroni, and no longer PostgreSQL's own unit."

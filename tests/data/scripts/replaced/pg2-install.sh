@@ -91,7 +91,7 @@ exclude_from_automatic_updates
 wrap_base_backup
 wrap_postgres patroni.yml
 shorten_keepalive
-keep_neighbors
+solicit_neighbors_sooner
 configure_patronictl
 systemctl enable patroni
 # From the next command on, a reboot starts Patroni, and no longer PostgreSQL's own unit.
