@@ -40,11 +40,10 @@ pub(super) struct Connection {
     /// The data that the consumer's host has not accepted yet.
     pub(super) queued_bytes: u64,
     pub(super) accepted_bytes: u64,
-    pub(super) received_bytes: u64,
     /// The free space that the consumer's host has last advertised.
     pub(super) window_bytes: u64,
-    /// How long the sender has waited for that space, in all waits that have ended.
-    pub(super) throttled: Duration,
+    /// The time since the consumer's host has last had room for data, or has last responded if that is longer.
+    pub(super) stalled: Duration,
 }
 
 /// One observation of a logical WAL sender.
@@ -93,8 +92,6 @@ struct Progress {
     window_bytes_max: u64,
     /// The time for which the queue has been long.
     congested: Duration,
-    /// Whether the consumer has read or sent anything.
-    is_consumer_alive: bool,
 }
 
 impl Progress {
@@ -108,8 +105,6 @@ impl Progress {
             read_limit: 0,
             window_bytes_max: sender.connection.window_bytes,
             congested: Duration::ZERO,
-            // A slow consumer's next read can be due after more than the short limit.
-            is_consumer_alive: sender.connection.throttled >= IDLE_TIME,
         }
     }
 
@@ -139,7 +134,7 @@ impl Progress {
 
     fn has_delivered(&mut self, connection: Connection, now: Instant) -> bool {
         let before = self.last.connection;
-        let has_delivered = if before.queued_bytes > KEEPALIVE_BYTES_MAX {
+        if before.queued_bytes > KEEPALIVE_BYTES_MAX {
             self.congested += now.saturating_duration_since(self.observed);
             self.window_bytes_max = connection.window_bytes;
             connection.accepted_bytes > before.accepted_bytes
@@ -148,18 +143,19 @@ impl Progress {
             let has_made_room = connection.window_bytes > self.window_bytes_max;
             self.window_bytes_max = self.window_bytes_max.max(connection.window_bytes);
             has_made_room
-        };
-        self.is_consumer_alive |=
-            has_delivered || connection.received_bytes > before.received_bytes;
-        has_delivered
+        }
     }
 
-    /// A consumer gets as much additional time as it has been slow, unless it is frozen.
+    /// A consumer gets as much additional time as it has been slow. Between two reads it looks like a frozen
+    /// one, so only a stall of the whole limit ends it sooner. That stall may have begun before the shutdown.
     fn is_idle(&self, now: Instant) -> bool {
-        let limit = if self.is_consumer_alive {
-            SLOW_IDLE_TIME_MAX.min(IDLE_TIME + self.congested)
-        } else {
+        let connection = self.last.connection;
+        let is_frozen = connection.queued_bytes > KEEPALIVE_BYTES_MAX
+            && connection.stalled >= SLOW_IDLE_TIME_MAX;
+        let limit = if is_frozen {
             IDLE_TIME
+        } else {
+            SLOW_IDLE_TIME_MAX.min(IDLE_TIME + self.congested)
         };
         now >= self.advanced + limit
     }
@@ -191,6 +187,11 @@ mod tests {
         (sender.usage.user_ticks, sender.usage.system_ticks) = (second * 60, second * 40);
     }
 
+    fn stall(sender: &mut Sender, seconds: u64) {
+        sender.connection.queued_bytes = MB;
+        sender.connection.stalled = Duration::from_secs(seconds);
+    }
+
     #[test]
     fn sender_is_ended_only_when_it_does_nothing_new() {
         let cases: [(&str, Behaviour, Option<u64>); 13] = [
@@ -199,30 +200,22 @@ mod tests {
                 "floods keepalives",
                 |it, s| {
                     it.connection.queued_bytes = 23 * (s % 2);
-                    (it.connection.accepted_bytes, it.connection.received_bytes) = (s * MB, s * MB);
+                    it.connection.accepted_bytes = s * MB;
                 },
                 Some(3),
             ),
-            ("frozen", |it, _| it.connection.queued_bytes = MB, Some(3)),
+            ("has long been frozen", |it, s| stall(it, s + 30), Some(3)),
             (
-                "sends its status, and reads nothing",
-                |it, s| (it.connection.queued_bytes, it.connection.received_bytes) = (MB, s),
-                Some(15),
+                "froze before the shutdown",
+                |it, s| stall(it, s + 10),
+                Some(5),
             ),
+            ("has just frozen", stall, Some(15)),
             (
-                "reads in steps",
+                "reads in steps, and has just made one",
                 |it, s| {
-                    it.connection.queued_bytes = MB;
-                    it.connection.accepted_bytes = (s + 8) / 10 * MB;
-                },
-                None,
-            ),
-            (
-                "has been reading in steps, and has just made one",
-                |it, s| {
-                    it.connection.queued_bytes = MB;
-                    it.connection.accepted_bytes = s / 10 * MB;
-                    it.connection.throttled = Duration::from_secs(10);
+                    stall(it, s % 14);
+                    it.connection.accepted_bytes = s / 14 * MB;
                 },
                 None,
             ),

@@ -76,14 +76,12 @@ fn request(family: u8) -> Vec<u8> {
 /// Parses `struct inet_diag_msg`, and `struct tcp_info`, which has the window since Linux 5.4.
 fn tcp(message: &[u8]) -> Option<(u32, Connection)> {
     let info = attribute(message.get(72..)?, INET_DIAG_INFO)?;
-    let window_limited = Duration::from_micros(field(info, 176).map_or(0, u64::from_ne_bytes));
-    let since_data_sent = Duration::from_millis(u32_at(info, 44)?.into());
+    let (last_data_sent_ms, last_ack_received_ms) = (u32_at(info, 44)?, u32_at(info, 56)?);
     let connection = Connection {
         queued_bytes: u32_at(message, 60)?.into(),
         accepted_bytes: u64::from_ne_bytes(field(info, 120)?),
-        received_bytes: u64::from_ne_bytes(field(info, 128)?),
         window_bytes: u32_at(info, 228).unwrap_or(0).into(),
-        throttled: window_limited.saturating_sub(since_data_sent),
+        stalled: Duration::from_millis(last_data_sent_ms.max(last_ack_received_ms).into()),
     };
     Some((u32_at(message, 68)?, connection))
 }
@@ -141,16 +139,17 @@ mod tests {
 
     #[test]
     fn tcp_connection_shows_its_queue_and_its_counters() {
+        let began = crate::reactor::Instant::now();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut consumer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let consumer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (mut sender, _) = listener.accept().unwrap();
-        consumer.write_all(b"status").unwrap();
-        sender.read_exact(&mut [0; 6]).unwrap();
         sender.set_nonblocking(true).unwrap();
         let sent: usize = std::iter::from_fn(|| sender.write(&[0; 8192]).ok()).sum();
         let found = state(&sender);
         assert!(found.queued_bytes > 0 && found.queued_bytes <= sent as u64);
-        assert!(found.accepted_bytes > 0 && found.received_bytes == 6);
+        assert!(
+            found.accepted_bytes > 0 && found.stalled <= began.elapsed() + Duration::from_secs(1)
+        );
         assert!(state(&consumer).window_bytes > 0);
     }
 

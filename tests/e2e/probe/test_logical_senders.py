@@ -20,6 +20,8 @@ TCP, UNIX = "host=127.0.0.1 user=postgres dbname=postgres", "host=/run/postgresq
 ENDED = "ended a logical WAL sender"
 #: The rule's 3 s, and a margin for a busy host.
 SHORT_S = 8
+#: The rule's limit for a consumer with a full socket.
+SLOW_S = 15
 
 
 class Shutdown:
@@ -44,6 +46,10 @@ class Shutdown:
 
     def insert(self, rows, width=500):
         self.server.query(f"INSERT INTO t SELECT repeat('x', {width}) FROM generate_series(1, {rows})")
+
+    def since_data_sent_s(self):
+        found = re.search(r"lastsnd:(\d+)", self.server.host.shell("ss -Htni sport = 5432").stdout)
+        return int(found[1]) / 1000 if found else 0
 
     def begin(self):
         self.watch = self.run("watch", "/usr/local/bin/pg-witness", "watch-shutdown", "--foreground", user="postgres")
@@ -101,16 +107,17 @@ def test_consumer_that_does_not_confirm_is_ended_at_the_start_of_a_segment(prepa
 
 
 @pytest.mark.parametrize("version", [VERSIONS[0], VERSIONS[-1]])
-@pytest.mark.parametrize("rows", [1, 60_000])
-def test_frozen_consumer_is_ended_also_if_its_socket_is_full(prepare, version, rows):
+@pytest.mark.parametrize(("rows", "stalled_s"), [(1, 0), (60_000, SLOW_S), (60_000, 0)])
+def test_frozen_consumer_is_ended_also_if_its_socket_is_full(prepare, version, rows, stalled_s):
     it = prepare(version)
     consumer = it.consume()
     consumer.pause()
     it.insert(rows)
     blocked = "SELECT 1 FROM pg_stat_activity WHERE lower(wait_event) = 'walsenderwritedata'"
     await_that(lambda: rows == 1 or it.server.query(blocked), 30, "a full socket")
+    await_that(lambda: it.since_data_sent_s() >= stalled_s, 45, "the stall")
     it.begin()
-    it.finish()
+    it.finish(SHORT_S if rows == 1 else SHORT_S + SLOW_S - stalled_s)
     assert ENDED in it.watch.log.read_text()
 
 
@@ -132,16 +139,8 @@ def test_consumer_that_reads_less_than_a_step_of_tcp_in_3_s_receives_every_chang
     it.server.host.shell("sysctl -w net.ipv4.tcp_wmem='4096 16384 131072'")
     consumer = it.consume(TCP, 25)
     it.insert(1200)
-
-    def sent():
-        return re.findall(r"bytes_acked:(\d+)", it.server.host.shell("ss -Htni sport = 5432").stdout)
-
-    def has_read_after_a_pause():
-        began, before = time.monotonic(), sent()
-        await_that(lambda: sent() != before, 30, "the consumer's next read")
-        return time.monotonic() > began + 3
-
-    await_that(has_read_after_a_pause, 30, "a long step")
+    await_that(lambda: it.since_data_sent_s() > 3, 60, "a long step")
+    await_that(lambda: it.since_data_sent_s() < 1, 30, "the consumer's next read")
     it.begin()
     it.finish(120)
     await_rows(consumer, 1200)
