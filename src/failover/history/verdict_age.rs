@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::failover::observations::ago;
-use crate::failover::{FailoverAnswer, Level, Verdict, Writes, WritesAnswer};
+use crate::failover::{FailoverAnswer, Level, Verdict, VerdictReason, Writes, WritesAnswer};
 use crate::patroni::Name;
 use crate::reactor::Instant;
 use crate::util::format::ms;
@@ -15,8 +15,44 @@ use crate::util::format::ms;
 struct LastAnswer {
     answer: FailoverAnswer,
     since: Instant,
-    /// Since when it has been one that should pass by itself.
-    waits_since: Option<Instant>,
+    /// The wait, while the answer is one that should pass by itself.
+    wait: Option<Wait>,
+}
+
+/// An unbroken series of answers that should pass by themselves.
+#[derive(Debug, Clone, Copy)]
+struct Wait {
+    since: Instant,
+    /// When a server was first ready to take the leader key.
+    takeover: Option<Instant>,
+    /// When a server first held the key without being promoted. A repeated attempt gets no further time.
+    promotion: Option<Instant>,
+}
+
+impl Wait {
+    fn new(since: Instant) -> Self {
+        Self {
+            since,
+            takeover: None,
+            promotion: None,
+        }
+    }
+
+    /// Returns the time after which a verdict with this `reason` gives way to the `overdue` one. A takeover or a
+    /// promotion that begins late in a wait gets half of the `patience` for itself before it is said to hang.
+    fn deadline(
+        &mut self,
+        (reason, overdue): (VerdictReason, VerdictReason),
+        patience: Duration,
+        now: Instant,
+    ) -> Instant {
+        let step = match (reason, overdue) {
+            (VerdictReason::Promoting, _) => &mut self.promotion,
+            (_, VerdictReason::NoTakeover) => &mut self.takeover,
+            _ => return self.since + patience,
+        };
+        (self.since + patience).max(*step.get_or_insert(now) + patience / 2)
+    }
 }
 
 /// The last answers about a Raft group, and about each PostgreSQL cluster in it by its path.
@@ -33,16 +69,16 @@ impl LastAnswers {
         now: Instant,
     ) -> Verdict {
         let last = self.0.get(path).copied();
-        let overdue = verdict.overdue.take();
-        let waits_since = last.and_then(|last| last.waits_since).unwrap_or(now);
-        let waits_since = overdue.is_some().then_some(waits_since);
-        let is_overdue = waits_since.is_some_and(|at| now.saturating_duration_since(at) > patience);
-        if let Some(overdue) = overdue.filter(|_| is_overdue) {
-            verdict = Verdict {
-                checks: verdict.checks,
-                at_risk: verdict.at_risk,
-                ..*overdue
-            };
+        let mut wait = None;
+        if let Some(overdue) = verdict.overdue.take() {
+            let wait = wait.insert(last.and_then(|it| it.wait).unwrap_or(Wait::new(now)));
+            if now > wait.deadline((verdict.reason, overdue.reason), patience, now) {
+                verdict = Verdict {
+                    checks: verdict.checks,
+                    at_risk: verdict.at_risk,
+                    ..*overdue
+                };
+            }
         }
         let answer = verdict.answer;
         let same = last.filter(|last| last.answer == answer);
@@ -51,7 +87,7 @@ impl LastAnswers {
         let given = LastAnswer {
             answer,
             since,
-            waits_since,
+            wait,
         };
         self.0.insert(path.clone(), given);
         verdict

@@ -418,6 +418,33 @@ fn foreign_process_on_the_store_port_is_a_no() {
 }
 
 #[test]
+fn late_takeover_and_promotion_each_get_their_own_time_once() {
+    let (mut last, start) = (History::default(), Instant::now());
+    let [unready, vacant, promoting]: [fn(&mut Case); 3] = [
+        |c| (c.raft.votes, c.raft.vote_is_coming) = (false, true),
+        |c| c.remove("leader"),
+        |c| c.set("members/a", replica("")),
+    ];
+    for (at_s, change, expected) in [
+        (0, unready, "under-way/no-vote"),
+        (100, vacant, "under-way/no-primary"),
+        (125, vacant, "under-way/no-primary"),
+        (126, vacant, "no/no-takeover"),
+        (200, promoting, "under-way/promoting"),
+        (210, vacant, "no/no-takeover"),
+        (226, promoting, "no/no-takeover"),
+    ] {
+        let mut case = Case::healthy();
+        change(&mut case);
+        let told = case
+            .judged_at(&mut last, start + Duration::from_secs(at_s))
+            .failover;
+        let found = format!("{}/{}", told.answer, told.reason);
+        assert_eq!(found, expected, "at {at_s} s");
+    }
+}
+
+#[test]
 fn under_way_ends_and_each_answer_has_its_age() {
     let (mut last, start) = (History::default(), Instant::now());
     let [well, silent, vacant]: [fn(&mut Case); 3] =
