@@ -10,7 +10,7 @@ use crate::driver::client::ExecuteError;
 use crate::failover::{MarkAbsence, MarkRecord, StoredMark};
 use crate::interventions::Interventions;
 use crate::kv::{Field, NewRecord};
-use crate::patroni::{Key, MemberKey};
+use crate::patroni::Key;
 use crate::probe::Prober;
 use crate::probe::mark::Possession;
 use crate::reactor::{Instant, wall_seconds};
@@ -105,18 +105,19 @@ impl Interventions {
     /// Returns the mark that `server` needs, if there is one, and the result of the test.
     async fn test_for_mark(&self, path: &str, server: &str) -> Option<(StoredMark, Possession)> {
         let (prober, key) = (self.mark_prober()?, Key::Member(server).at(path));
-        let (mark, member) = self.driver.view_store(|it| {
-            let mark = MarkRecord::read(it.store, path).required()?.clone();
-            Some((mark, it.store.value(&key).unwrap_or_default().to_owned()))
-        })??;
+        let record = self
+            .driver
+            .view_store(|it| MarkRecord::read(it.store, path))?;
+        let mark = record.required()?.clone();
         let subject = (key, mark.clone());
         let mut last = self.mark_tests.last.lock().await;
         last.take_if(|it| it.subject != subject || it.at.elapsed() > MARK_RESULT_AGE_MAX);
         if last.is_none() {
-            let member = MemberKey::parse(&member);
+            let Some(known) = self.driver.ask(|it| it.last_known_server(path, server)) else {
+                return Some((mark, Possession::Unknown));
+            };
             // Boxed, so that its memory is only allocated while it runs.
-            let test =
-                Box::pin(prober.examine((server, &member), mark.mark(), mark.author == server));
+            let test = Box::pin(prober.examine(&known, mark.mark(), mark.author == server));
             let possession = test.await;
             *last = Some(TestResult {
                 subject,

@@ -17,12 +17,14 @@ const PRIMARY: (&str, &str) = (
 
 /// Returns a store whose keys were written in the given order, and whose `status` has this record.
 fn store(keys: &[(&str, &str)], record: &MarkRecord) -> Store {
+    store_with_field(keys, record.encode().as_deref().map(Value::str))
+}
+
+fn store_with_field(keys: &[(&str, &str)], field: Option<Value>) -> Store {
     let pairs = keys.iter().zip(10..).map(|((key, value), index)| {
-        let mark = record.encode().filter(|_| *key == "status");
+        let mark = field.clone().filter(|_| *key == "status");
         let fields = [("value", Value::str(value)), ("index", Value::Int(index))];
-        let fields = fields
-            .into_iter()
-            .chain(mark.map(|it| ("mark", Value::str(&it))));
+        let fields = fields.into_iter().chain(mark.map(|it| ("mark", it)));
         (Value::str(&format!("{PATH}/{key}")), Value::dict(fields))
     });
     Store::load(pairs, Instant::now())
@@ -114,6 +116,27 @@ fn stored_mark_only_rises_until_it_is_abandoned() {
     abandoned.mark.as_mut().unwrap().is_abandoned = true;
     assert_eq!(abandoned.required(), None);
     assert_eq!(next(abandoned, marked(4)), marked(4));
+}
+
+#[test]
+fn malformed_mark_refuses_no_server_and_is_replaced_by_the_next() {
+    let valid = marked(5).encode().unwrap();
+    let with_xid = |xid| valid.replace(r#""xid":5"#, &format!(r#""xid":{xid}"#));
+    let texts = ["-5", "5.5", "1e30", "null", r#""5; SELECT 1""#].map(with_xid);
+    let others = [
+        "",
+        "\0",
+        "[]",
+        r#"{"mark":7,"refusals":[1,{}]}"#,
+        &valid[..30],
+    ];
+    let texts = texts.iter().map(|it| &**it).chain(others);
+    for field in texts.map(Value::str).chain([Value::Int(5)]) {
+        let store = store_with_field(&[INITIALIZE, SYNCHRONOUS, STATUS], Some(field.clone()));
+        let read = MarkRecord::read(&store, PATH);
+        assert_eq!(read, MarkRecord::default(), "{field:?}");
+        assert_eq!(next_record(&store, PATH, marked(1)), marked(1));
+    }
 }
 
 #[test]

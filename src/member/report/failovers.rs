@@ -18,7 +18,7 @@ use crate::member::event::BackgroundTask;
 use crate::member::maintenance::lock;
 use crate::member::state::Servers;
 use crate::patroni::recovery_record::{self, RecoveryRecord};
-use crate::patroni::servers::PostgresServer;
+use crate::patroni::servers::{self, PostgresServer};
 use crate::patroni::timelines::switchpoint;
 use crate::patroni::{
     Config, Key, MemberKey, ReportedRole, Requested, Sync, host_and_port, leader_path, title,
@@ -214,6 +214,16 @@ impl Member {
                 log::warn!("{cluster}: primary changed: {failover}; data lost: {loss}{why}");
             }
         }
+    }
+
+    /// Returns a server as its member key describes it, or else as it last did. The key of a frozen Patroni
+    /// expires, and that Patroni resumes its cycle without writing the key first.
+    pub(crate) fn last_known_server(&self, path: &str, name: &str) -> Option<PostgresServer> {
+        let key = Key::Member(name).at(path);
+        let current = self
+            .view_store(|it| servers::of_store([(&*key, it.store.value(&key)?)].into_iter()).pop());
+        let former = || self.servers.primaries.known_server(path, name).cloned();
+        current.flatten().or_else(former)
     }
 
     /// Returns the PostgreSQL servers to probe. These include servers whose member keys disappeared

@@ -3,26 +3,28 @@
 use super::evidence::Evidence;
 use super::sql::{self, Reading};
 use super::{Mark, Possession};
-use crate::patroni::MemberKey;
 use crate::patroni::conn_url::{self, Host};
+use crate::patroni::servers::PostgresServer;
 use crate::probe::ask::session::LoginFailure;
 use crate::probe::ask::{ProbeOptions, ProbeRunner};
 use crate::probe::readers;
 use crate::reactor::{Instant, before};
 use crate::util::limits::MARK_TEST_TIME_MAX;
 
-/// Tests the server `name`, which has this member key. `is_author`: whether it has committed the mark.
+/// Tests `server`. `is_author`: whether it has committed the mark.
 pub(in crate::probe) async fn examine(
     runner: &ProbeRunner,
     mut options: ProbeOptions,
-    (name, key): (&str, &MemberKey<'_>),
+    server: &PostgresServer,
     mark: Mark,
     is_author: bool,
 ) -> Possession {
     let deadline = Instant::now() + MARK_TEST_TIME_MAX;
-    let answer = runner.ask_patroni(key.api_url().as_deref(), &options).await;
-    let mut evidence = Evidence::new(mark, is_author, name, answer.ok());
-    let hosts = key.conn_url().and_then(|it| conn_url::hosts(&it).ok());
+    let answer = runner
+        .ask_patroni(server.api_url.as_deref(), &options)
+        .await;
+    let mut evidence = Evidence::new(mark, is_author, &server.name, answer.ok());
+    let hosts = (server.conn_url.as_deref()).and_then(|it| conn_url::hosts(it).ok());
     if let Some(host) = hosts.as_deref().and_then(<[_]>::first)
         && evidence.needs_login()
     {

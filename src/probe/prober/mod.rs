@@ -17,8 +17,8 @@ use super::schedule::Schedule;
 use super::sync_check::SyncCheck;
 use super::{Health, MemberReport, ProbeAnswer, Report, Target};
 use crate::config::{ProbeConfig, shown};
-use crate::patroni::MemberKey;
 use crate::patroni::conn_url::{self, Host, UrlError};
+use crate::patroni::servers::PostgresServer;
 use crate::util::limits;
 
 mod server;
@@ -167,11 +167,10 @@ impl Prober {
         Ok(mark)
     }
 
-    /// Tests whether the server with this name and member key has the mark. `is_author`: whether that server
-    /// has committed it.
+    /// Tests whether `server` has the mark. `is_author`: whether that server has committed it.
     pub async fn examine(
         &self,
-        server: (&str, &MemberKey<'_>),
+        server: &PostgresServer,
         mark: Mark,
         is_author: bool,
     ) -> Possession {

@@ -3,17 +3,20 @@
 import re
 import signal
 from contextlib import ExitStack, suppress
+from functools import partial
 
 import psycopg
-from framework.patroni import advice, faults, judgement
+from framework import paths
+from framework.patroni import advice, early_release, faults, judgement, replacement, stalls
 from framework.patroni.cluster import await_that
-from framework.patroni.host import DATA_DIR, SCOPE
+from framework.patroni.host import DATA_DIR, DATABASE_DISK, SCOPE
 from framework.patroni.options import LIGHT, NEWEST, RELEASES
 from framework.patroni.parts import signal_all
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import rotate, scenario
 from framework.patroni.snapshots import restore_snapshot, take_snapshot
 from framework.patroni.trouble import cluster, page
+from framework.process import Process
 
 RECOMMENDED = {**LIGHT, "fast_failover": True, "stall_failover": True}
 #: The window that the manual states.
@@ -133,6 +136,72 @@ def test_running_primary_without_the_mark_is_deposed(s):
     advice.await_role(s, standby, "primary")
     restore_redundancy(s)
     assert "none expected" not in s.witness.host.shell("pg-witness history").stdout
+
+
+@scenario(**RECOMMENDED)
+def test_reverted_primary_that_resumes_after_its_member_key_has_expired_is_refused(s):
+    """As after the restore of a snapshot with its RAM, Patroni continues with its old view of the DCS. It asks for the
+    leader key, and drops its standby, before it writes its member key again."""
+    primary, standby = s.primary(), s.standby()
+    age_snapshot(s, primary)
+    with ExitStack() as outage:
+        with faults.PATRONI_FROZEN(s, primary), faults.DCS_FROZEN(s, primary):
+            outage.enter_context(faults.SERVER_KILLED(s, standby))
+            with faults.POSTGRES_KILLED(s, primary):
+                primary.host.shell(f"mv {DATA_DIR} {DATA_DIR}.lost && mkdir {DATA_DIR}")
+                restore_snapshot(primary)
+            pg_ctl = f"runuser -u postgres -- {paths.POSTGRES_BIN}/pg_ctl -D {DATA_DIR} -l {DATA_DIR}/log"
+            primary.host.shell(f"rm -f /run/postgresql/.s.PGSQL.*; {pg_ctl} start")
+            keys = partial(s.witness.host.shell, "pg-witness dcs list")
+            await_that(lambda: f"members/{primary}" not in keys().stdout, 60, "the expiry", every_s=1)
+        advice.await_role(s, primary, "standby")
+        await_refusal(s, primary)
+    advice.await_role(s, standby, "primary")
+    restore_redundancy(s)
+
+
+@scenario(**RECOMMENDED, fault=[faults.HOST_PAUSED, faults.HOST_FROZEN])
+def test_key_is_not_handed_to_a_standby_in_whose_place_a_copy_has_confirmed(s, fault):
+    """The first fault causes a fast failover, and the second a stall failover."""
+    primary, standby, directory = s.primary(), s.standby(), f"{DATABASE_DISK}/copy"
+    primary.host.shell(f"install -d -o postgres {directory}")
+    receiver = [paths.POSTGRES_BIN / "pg_receivewal", "--synchronous", "-D", directory]
+    early_release.await_reason(s, "armed")
+    stalls.await_reason(s, "armed")
+    login, log = f"user=replicator application_name={standby}", s.folder / "copy.log"
+    copy = Process([*receiver, "-d", login], log, primary.machine, user="postgres")
+    streams = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
+    await_that(lambda: s.query(primary, streams) == "2", 30, log.read_text)
+    with faults.RECEIVER_FROZEN(s, standby):
+        s.query(primary, "SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE client_addr IS NOT NULL")
+        s.endure(WINDOW_S)
+        early_release.await_reason(s, "armed")
+        with fault(s, primary):
+            await_that(lambda: refusals(s), 60, s.describe)
+        copy.kill()
+    log = standby.store.log.read_text()
+    assert "is not handed over" in log and "handed the leader key" not in log
+    s.await_unchanged(primary)
+    assert "could not be tested" not in primary.store.log.read_text()
+
+
+@scenario(**LIGHT)
+def test_replaced_host_that_boots_at_its_address_within_the_ttl_loses_the_key(s):
+    """The Raft password has not been changed yet, and the leader key has the old host's name."""
+    old, survivor = s.primary(), s.standby()
+    old.crash()
+    s.await_failover(old)
+    new, _ = replacement.replace(s, old, is_moved=False)
+    s.switch_over(survivor, new)
+    s.endure(WINDOW_S)
+    new.crash()
+    old.start()
+    replacement.forget_neighbours(s)
+    advice.await_role(s, survivor, "primary")
+    assert "mark: a server may not lead" in old.store.log.read_text()
+    old.crash()
+    new.start()
+    replacement.forget_neighbours(s)
 
 
 @scenario(**RECOMMENDED, way=["failover", "pause", "recover"])

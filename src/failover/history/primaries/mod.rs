@@ -360,6 +360,11 @@ impl Primaries {
         }
     }
 
+    /// Returns the last known content of a server's member key, also if that key has disappeared recently.
+    pub fn known_server(&self, path: &str, name: &str) -> Option<&PostgresServer> {
+        Some(&self.servers.get(&(path.into(), name.into()))?.latest)
+    }
+
     /// Returns the servers whose member keys disappeared recently.
     pub fn removed_servers(&self) -> impl Iterator<Item = &PostgresServer> {
         let gone = self.servers.values().filter(|server| server.gone.is_some());
