@@ -7,9 +7,17 @@ import psycopg
 import pytest
 from framework.paths import POSTGRES_BIN
 from framework.patroni import faults, layouts
+from framework.patroni.administration import shell
 from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
 from framework.patroni.options import LIGHT
+from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
+
+from e2e.probe.postgres import majors
+
+from .test_catch_up import catch_up, upgrade
+from .test_rolling_upgrade import PreviousRelease
+from .test_runbooks import reset_system_id, restart_history
 
 
 @scenario(**LIGHT, fast_failover=True)
@@ -38,3 +46,35 @@ def test_converted_server_has_the_guard_and_its_own_library_before_and_after_a_r
     layouts.convert(s, before_restart=assert_loaded)
     assert_loaded()
     assert s.query(first, "SHOW session_preload_libraries") == "auto_explain"
+
+
+@pytest.mark.skipif(18 not in majors(), reason="PostgreSQL 18 is not installed; run tests/setup pg-upgrade")
+@scenario(**LIGHT, fast_failover=True, stall_failover=True, addons=(PreviousRelease,), formed=False)
+def test_guard_that_sessions_load_prevents_neither_a_restore_elsewhere_nor_a_major_upgrade(s):
+    """After the catch-up script and until the next start, PostgreSQL's own files name the guard."""
+    layouts.start_converted(s)
+    primary, standby = upgrade(s)
+    for node in (standby, primary):
+        catch_up(node)
+        assert "commit-guard" in s.query(node, "SHOW session_preload_libraries")
+    copy = s.folder / "archive"
+    with faults.PATRONI_STOPPED(s, standby):
+        shell(standby, f"mkdir {copy}; cp -a {layouts.CONFIGURATION} {copy}/conf; cp -a {layouts.DATA} {copy}/data")
+    s.await_well()
+    restored = s.client_host.shell(
+        f"""set -e; umask 022; test ! -e /etc/patroni/commit-guard.so; grep -qr commit-guard.conf {copy}/conf
+        mkdir -p {layouts.CONFIGURATION}; cp -a {copy}/conf/. {layouts.CONFIGURATION}; rm {copy}/data/standby.signal
+        echo 'SELECT count(*) > 0 FROM writes' | runuser -u postgres -- {POSTGRES_BIN}/postgres --single \\
+            -c config_file={layouts.CONFIGURATION}/postgresql.conf -c data_directory={copy}/data {s.database}""",
+        check=False,
+    )
+    assert '= "t"' in restored.stdout, restored
+
+    words = {"/usr/lib/postgresql/18/bin": str(majors()[18])}
+    book = Runbook(s, "upgrading.md", "Upgrading PostgreSQL to a new major version", words=words)
+    book.run(through=6)
+    reset_system_id(s, book)
+    book.run()
+    for node in s.nodes.values():
+        assert s.query(node, "SHOW server_version").startswith("18") and s.has_commit_guard(node)
+    restart_history(s)
