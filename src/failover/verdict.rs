@@ -238,7 +238,7 @@ impl Verdict {
             Absence::Starting => {
                 let why = Diagnosis::new(
                     "pg-witness is starting or stopping for this cluster.",
-                    "Run pg-witness status again. If this lasts for minutes, check the disk of data_dir",
+                    "Wait. If this lasts for minutes, check the disk of data_dir",
                 );
                 Self::unknown(VerdictReason::Starting, &why)
             }
