@@ -113,7 +113,7 @@ pub struct Report {
     pub tries: u32,
     /// The health that results.
     pub health: Health,
-    /// When it got this health.
+    /// When it got this health, or was last found to have restarted.
     pub since: Option<Instant>,
 }
 

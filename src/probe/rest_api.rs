@@ -40,6 +40,8 @@ pub struct PatroniAnswer {
     pub scope: Option<String>,
     /// PostgreSQL's `server_version_num`.
     pub server_version: Option<u32>,
+    /// The postmaster's start time, as text.
+    pub started: Option<String>,
     /// The server's timeline.
     pub timeline: Option<u64>,
     /// The position up to which a primary has written the WAL.
@@ -179,6 +181,7 @@ pub fn answer(
         name: identity("name"),
         scope: identity("scope"),
         server_version: json.get(&["server_version"]),
+        started: text("postmaster_start_time").map(|it| shortened(&it)),
         timeline: json.get(&["timeline"]),
         written: xlog.get(&["location"]),
         received: xlog.get(&["received_location"]),

@@ -16,7 +16,7 @@ use crate::util::limits::AUDIT_AGE_MAX;
 pub struct Probe {
     /// The health according to the recent probes.
     pub health: Health,
-    /// The time for which the server has had that health.
+    /// The time for which the server has had that health without a restart.
     pub health_age_ms: Option<u64>,
     /// The result, unless no probe has completed yet.
     pub answer: Option<ProbeAnswer>,

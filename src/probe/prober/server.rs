@@ -30,6 +30,8 @@ pub(super) struct Server {
     refusal: Cell<Option<Box<HbaRefusal>>>,
     /// Set while only the second transport of `sslmode` works.
     fallback: Cell<Option<TransportFallback>>,
+    /// The last start time of the postmaster that Patroni has reported.
+    started: Cell<Option<String>>,
     /// Number of probes started and completed.
     begun: Cell<u64>,
     ended: Cell<u64>,
@@ -61,6 +63,7 @@ impl Server {
             report: RefCell::new(report),
             fallback: Cell::new(None),
             refusal: Cell::new(None),
+            started: Cell::new(None),
             begun: Cell::new(0),
             ended: Cell::new(0),
             wanted: Cell::new(true),
@@ -250,7 +253,13 @@ impl Server {
         ended: Instant,
     ) {
         let mut report = self.report.borrow_mut();
-        if report.health != tally.health {
+        // A restart between two probes has interrupted the health too.
+        let started = patroni.as_ref().ok().and_then(|it| it.started.as_ref());
+        let has_restarted = started.is_some_and(|new| {
+            let former = self.started.replace(Some(new.clone()));
+            former.is_some_and(|it| it != *new)
+        });
+        if report.health != tally.health || has_restarted {
             report.since = Some(ended);
         }
         *report = Report {

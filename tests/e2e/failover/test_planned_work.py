@@ -6,7 +6,7 @@ from framework import clock
 from framework.patroni import consumers, faults, services
 from framework.patroni.administration import README, await_redundancy, await_status, status
 from framework.patroni.cluster import await_that
-from framework.patroni.options import OLDEST
+from framework.patroni.options import LIGHT, OLDEST
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster
 
@@ -134,3 +134,19 @@ def test_disowned_postmaster_is_a_risk_of_split_brain(s, role):
     assert command in status(s.witness)
     node.host.shell(command)
     await_redundancy(s)
+
+
+@scenario(**LIGHT)
+def test_standby_that_crashes_between_the_probes_is_no_risk_of_split_brain(s):
+    standby, until = s.standby(), clock.now() + 60
+
+    def is_ready():
+        return standby.host.shell(f"pg_isready -h {standby.machine.address}", check=False).returncode == 0
+
+    while clock.now() < until:
+        await_that(is_ready, 60, s.describe, every_s=0.3)
+        # The next probe is due only after the restart.
+        s.witness.host.shell("pg-witness health-check", check=False)
+        assert cluster(s)["failover"]["reason"] != "second-primary", status(s.witness)
+        with faults.POSTGRES_KILLED(s, standby):
+            await_that(lambda: not is_ready(), 10, "the crash")
