@@ -42,9 +42,9 @@ fn called_functions(script: &str) -> impl Iterator<Item = &str> {
     let lines = script.lines().filter(|it| !it.trim().starts_with('#'));
     lines.flat_map(|line| {
         let words = Vec::from_iter(iter::once("").chain(line.split_whitespace()).chain([""]));
-        let commands = words.array_windows().filter_map(|&[before, word, after]| {
-            (BEFORE_COMMAND.contains(&before) && after != "=").then(|| word.trim_end_matches(';'))
-        });
+        let commands = (words.array_windows())
+            .filter(|[before, _, after]| BEFORE_COMMAND.contains(before) && *after != "=")
+            .map(|[_, word, _]| word.trim_end_matches(';'));
         Vec::from_iter(commands.filter(|it| {
             let is_name = it.chars().all(|c| c.is_ascii_lowercase() || c == '_');
             is_name && it.contains('_') && !it.starts_with("pg_")
