@@ -16,6 +16,7 @@ mod audit;
 mod certificates;
 mod diagnoses;
 mod durability;
+mod durations;
 mod fast_failover;
 mod first_remedy;
 pub(crate) mod maintenance;

@@ -23,6 +23,7 @@ mod memory;
 mod newcomers;
 mod orphaned;
 mod pasted;
+mod peer_status;
 mod placement;
 mod plain;
 mod pre_vote;
