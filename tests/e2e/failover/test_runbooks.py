@@ -10,7 +10,7 @@ from framework.patroni import judgement, layouts
 from framework.patroni.cluster import await_that
 from framework.patroni.host import DATA_DIR, PATRONI_CONFIG, WITNESS_CONFIG
 from framework.patroni.installation import copy_companions
-from framework.patroni.named import NAMED, HostNames
+from framework.patroni.named import NAMED, WithTls
 from framework.patroni.runbook import CommandFailed, Runbook
 from framework.patroni.scenario import scenario
 
@@ -253,15 +253,6 @@ def test_runbook_restore(s, backup):
     for node in s.nodes.values():
         assert saved <= rows(s, node) and s.query(node, "SELECT to_regclass('after_the_backup')") == ""
     restart_history(s)
-
-
-class WithTls(HostNames):
-    """The files of `new-cluster --tls`, with the package on the witness."""
-
-    def install(self):
-        super().install()
-        s = self.cluster
-        s.witness.host.shell(f"cd {s.generated}/witness && install -m 600 *.crt server.key token /etc/pg-witness/")
 
 
 def use_dcs_command_on_each_host(s):

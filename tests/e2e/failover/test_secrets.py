@@ -9,7 +9,7 @@ from framework.certificates import Authority
 from framework.patroni import replacement
 from framework.patroni.administration import README, await_redundancy, await_status, cut_power, shell, sql
 from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
-from framework.patroni.named import HostNames
+from framework.patroni.named import WithTls
 from framework.patroni.node import POSTGRES_PORT, RAFT_PORT, REST_PORT
 from framework.patroni.options import LIGHT, OLDEST, RELEASES
 from framework.patroni.scenario import scenario
@@ -63,17 +63,8 @@ def test_no_password_and_no_row_crosses_the_network(s):
     assert not readable([*secrets_of(s), ROW, "SCRAM-SHA-256$4096"], capture.data())
 
 
-class IssuedCertificates(HostNames):
-    """`--tls`, with the package as the witness."""
-
-    def install(self):
-        super().install()
-        files = self.cluster.generated / "witness"
-        self.cluster.witness.host.shell(f"cd {files} && install -m 600 *.crt server.key token /etc/pg-witness/")
-
-
 @scenario(**LIGHT, mock=["with TLS", "without TLS"])
-@scenario(**LIGHT, mock="with another CA", addons=(IssuedCertificates,))
+@scenario(**LIGHT, mock="with another CA", addons=(WithTls,))
 def test_mock_in_the_place_of_a_server_receives_no_password(s, mock):
     primary, standby, secrets = s.primary(), s.standby(), secrets_of(s)
     identity = Authority(s.folder).issue("mock", *s.first_addresses.values()) if mock != "without TLS" else None

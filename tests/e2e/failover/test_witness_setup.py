@@ -7,12 +7,10 @@ from framework.patroni import advice, faults, stalls
 from framework.patroni.cluster import await_that
 from framework.patroni.early_release import await_reason, releases
 from framework.patroni.host import WITNESS_CONFIG
-from framework.patroni.named import NAMED
+from framework.patroni.named import NAMED, WithTls
 from framework.patroni.options import LIGHT
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster, page
-
-from .test_runbooks import WithTls
 
 
 @scenario(**NAMED, stall_failover=True, addons=(WithTls,))

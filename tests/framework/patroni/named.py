@@ -17,6 +17,10 @@ from .options import LIGHT, Addon
 class HostNames(Addon):
     """`steps_of_witness` has the printed commands for the third host, which the test carries out."""
 
+    def address(self, name: str) -> str:
+        """Returns the name or address in the certificate of this host."""
+        return generated.host_name(name)
+
     def hosts_file(self) -> str:
         return str(generated.hosts_file(self.cluster.first_addresses))
 
@@ -51,12 +55,31 @@ class HostNames(Addon):
             self.cluster.generated / "ca.crt",
             "--oauth2-bearer",
             token,
-            f"https://{generated.host_name(name)}:{STATUS_PORT}/{path}",
+            f"https://{self.address(name)}:{STATUS_PORT}/{path}",
             check=False,
             capture_output=True,
             text=True,
         )
         return str(done.stdout) if done.returncode == 0 else None
+
+
+class WithTls(HostNames):
+    """The witness is the package."""
+
+    def install(self) -> None:
+        super().install()
+        files = self.cluster.generated / "witness"
+        self.cluster.witness.host.shell(f"cd {files} && install -m 600 *.crt server.key token /etc/pg-witness/")
+
+
+class WithTlsAndAddresses(WithTls):
+    """The certificates have IP addresses instead of host names."""
+
+    def adjust_command(self, command: list[str]) -> None:
+        command.append("--tls")
+
+    def address(self, name: str) -> str:
+        return str(self.cluster.members[name].machine.address)
 
 
 #: The options of such a cluster, apart from the add-on.
