@@ -5,11 +5,12 @@ import re
 import pytest
 from framework import clock
 from framework.patroni import advice, faults, layouts
-from framework.patroni.administration import await_redundancy, cut_power
+from framework.patroni.administration import await_redundancy, await_status, cut_power
 from framework.patroni.advice import status as _status
 from framework.patroni.cluster import await_that
 from framework.patroni.host import DATABASE_DISK, SCOPE, STORE_DIR
 from framework.patroni.installation import HAPROXY_CONFIG
+from framework.patroni.named import NAMED, WithTlsAndAddresses
 from framework.patroni.options import LIGHT, RELEASES
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import rotate, scenario
@@ -333,6 +334,34 @@ def test_converted_cluster_has_failsafe_mode_and_a_failover_at_its_new_addresses
     with faults.DCS_STOPPED(s, primary):
         s.endure(120)
     assert s.await_well() is primary and primary.demotions() == demotions
+    old = cut_power(s)
+    await_redundancy(s)
+    assert "pg_rewind exit code=0" in old.log.read_text()
+
+
+@scenario(**NAMED, addons=(WithTlsAndAddresses,), certificates=["renewed", "forgotten"])
+def test_cluster_with_tls_has_a_failover_at_its_new_addresses(s, certificates):
+    book = _move_all(s)
+
+    def renew():
+        renewal = Runbook(s, "maintenance.md", "Renewing the certificates", book.hosts)
+        for name, member in s.members.items():
+            renewal.hosts |= {"CA_HOST": member, "HOST": member}
+            renewal.words |= {
+                "orders": str(s.generated),
+                "10.0.1.1": member.machine.address,
+                **{it: f"{s.generated}/{name}/{it}" for it in ("server.crt", "server.key")},
+            }
+            renewal.follow_link("maintenance.md", "Renewing the certificates", [1, 2] if member is s.witness else None)
+
+    book.run(through=3)
+    if certificates == "renewed":
+        renew()
+    book.run()
+    if certificates == "forgotten":
+        await_status(s, "certificate")
+        renew()
+    book.report()
     old = cut_power(s)
     await_redundancy(s)
     assert "pg_rewind exit code=0" in old.log.read_text()

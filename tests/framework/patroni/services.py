@@ -46,6 +46,8 @@ def systemctl(member: Host, arguments: list[str], transient: Mapping[str, Progra
         verb, units = "stop", list(reversed(_programs(member)))
     if "--now" in arguments:
         verb = {"enable": "start", "disable": "stop"}[verb]
+    if verb == "try-reload-or-restart":
+        verb, units = "reload", [it for it in units if programs[it].running]
     # The tests' units have no ExecStop to bypass.
     verb = "stop" if verb == "kill" else verb
     assert verb in ("start", "stop", "restart", "reload", "daemon-reload"), f"systemctl {verb} is not supported"
