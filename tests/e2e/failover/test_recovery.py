@@ -348,6 +348,7 @@ def test_cluster_with_tls_has_a_failover_at_its_new_addresses(s, certificates):
         for name, member in s.members.items():
             renewal.hosts |= {"CA_HOST": member, "HOST": member}
             renewal.words |= {
+                "-o pg-witness": f"-o {member.account}",
                 "orders": str(s.generated),
                 "10.0.1.1": member.machine.address,
                 **{it: f"{s.generated}/{name}/{it}" for it in ("server.crt", "server.key")},
@@ -359,7 +360,8 @@ def test_cluster_with_tls_has_a_failover_at_its_new_addresses(s, certificates):
         renew()
     book.run()
     if certificates == "forgotten":
-        await_status(s, "certificate")
+        await_that(lambda: "does not match host name" in book.hosts["pg2"].log.read_text(), 90, s.describe)
+        await_status(s, "certificate is for")
         renew()
     book.report()
     old = cut_power(s)
