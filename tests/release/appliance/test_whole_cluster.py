@@ -5,6 +5,7 @@ import json
 import pytest
 from framework import generated
 from framework.patroni import advice, replacement, services
+from framework.patroni.administration import status
 from framework.patroni.cluster import Cluster
 from framework.patroni.named import (
     NAMED,
@@ -55,6 +56,10 @@ class WithAppliance(HostNames):
         generated.prepare_card(command, s.folder, image, s.witness.image)
 
 
+def is_linked_to_both_servers(s):
+    return all("3 of 3 members" in status(it) for it in s.nodes.values())
+
+
 def test_lost_appliance_is_replaced(card):
     with Cluster(**NAMED, addons=(WithAppliance,), third_host=Appliance) as s:
         s.addon(WithAppliance).flash(card("pi-lts"))
@@ -80,9 +85,11 @@ def test_lost_appliance_is_replaced(card):
 
         assert "still has the old password" in send().stderr
         replacement.on_servers(s, directory)
+        # The script refuses to reboot the appliance while it lacks a link, as during the servers' restarts.
         for _ in range(2):
+            await_that(lambda: is_linked_to_both_servers(s), BOOT_LIMIT_S, s.describe, every_s=1)
             assert "is permanent" in (done := services.call_served(s, send)).stdout, done
-        replacement.await_finished(s)
+            replacement.await_finished(s)
         replacement.assert_only_the_new_password_works(s, directory)
         assert s.await_well() is primary and primary.demotions() == demotions
         await_failover_with_the_witness(s)
