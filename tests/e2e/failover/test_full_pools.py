@@ -42,7 +42,7 @@ class Pools:
             servers = {it.acknowledged()[-1].server for it in (s.application, s.proxied)}
             with suppress(psycopg.OperationalError):
                 while len(servers) == 1:
-                    self._sessions.append(psycopg.connect(s.conninfo(list(servers), sslmode="disable")))
+                    self._sessions.append(psycopg.connect(s.conninfo(list(servers))))
 
     def close(self):
         self._is_over.set()
