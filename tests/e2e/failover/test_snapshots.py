@@ -217,7 +217,11 @@ def test_copy_that_streams_in_place_of_the_standby_is_reported(s):
     )
     copy = s.witness.host.path("/var/lib/postgresql/copy")
     subprocess.run(["cp", "-a", standby.host.path(f"{DATA_DIR}.snapshot"), copy], check=True)
+    # A copy of the standby's host also has the certificate that verifies the primary.
+    subprocess.run(["cp", "-a", standby.host.path("/etc/patroni"), s.witness.host.path("/etc")], check=True)
     command = [
+        "env",
+        "HOME=/var/lib/postgresql",
         paths.POSTGRES_BIN / "postgres",
         "-D",
         "/var/lib/postgresql/copy",
