@@ -87,13 +87,16 @@ def test_patroni_does_not_start_without_its_volume(d):
     d.await_redundancy()
 
 
-def test_status_quotes_the_error_from_the_journal(d):
+@pytest.mark.parametrize(
+    ("fault", "error"),
+    [("chown root", "keyfile=/etc/patroni/"), ("chmod 644", "FATAL: private key file")],
+    ids=["Patroni", "PostgreSQL"],
+)
+def test_status_quotes_the_error_from_the_journal(d, fault, error):
     _, standby = d.await_redundancy()
     # A translated log is not quoted.
     standby.type("patronictl -c /etc/patroni/config.yml edit-config --force -p lc_messages=C")
-    standby.type("chown root /etc/patroni/*.key && systemctl restart patroni")
-    # With `--tls`, Patroni needs the key before PostgreSQL does.
-    error = "keyfile=/etc/patroni/server.key" if d.case.generator else "FATAL: could not load private key file"
+    standby.type(f"{fault} /etc/patroni/*.key && systemctl restart patroni")
     wait(d.members, lambda: error in standby.type("pg-witness status || true"))
-    standby.type("chown postgres /etc/patroni/*.key")
+    standby.type("chown postgres /etc/patroni/*.key && chmod 600 /etc/patroni/*.key")
     d.await_redundancy()
