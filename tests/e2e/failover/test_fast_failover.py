@@ -120,8 +120,11 @@ def test_no_handover_to_a_standby_without_patroni(s: Cluster, fault: faults.Faul
     primary = s.await_well()
     with fault(s, s.other(primary)):
         with faults.HOST_PAUSED(s, primary):
-            [release] = await_that(lambda: releases(s, s.began), s.timing["ttl"] / 2, "the release")
-        assert "released the leader key" in release.text, release.text
+            s.endure(s.timing["ttl"] / 3)
+        transfers = [it.text for it in releases(s, s.began)]
+        assert all("released the leader key" in it for it in transfers), transfers
+        # The test of a frozen Patroni takes 2 s. If its last report is too old by then, fast failover disarms instead.
+        assert transfers or fault is faults.PATRONI_FROZEN
         resumed = clock.now()
         assert first_commit(s.application, primary, resumed + 1) < resumed + s.timing["ttl"] / 2
     s.await_unchanged(primary)
