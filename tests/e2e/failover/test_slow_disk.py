@@ -5,8 +5,10 @@ import random
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from framework import clock
 from framework.patroni import cuts
 from framework.patroni.cluster import Cluster, await_that
+from framework.patroni.failover_time import first_commit
 from framework.patroni.options import DEFAULT_TIMERS, EXISTING
 from framework.patroni.scenario import rotate, scenario
 from framework.slow_disk import slow_syncs
@@ -61,4 +63,9 @@ def test_slow_disk_and_raft_leader_with_a_late_clock(s: Cluster) -> None:
         old.crash()
         s.await_failover(old, limit_s=60)
     assert s.witness.said("lets keys outlive their ttl")
+    # As Raft leader, the other Patroni would expire each key of this one at once: see raft-setup.md.
+    standby.patroni.clock_ahead_s = 0
+    standby.patroni.stop()
+    standby.patroni.start()
+    first_commit(s.application, standby, clock.now())
     old.start()
