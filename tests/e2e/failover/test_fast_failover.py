@@ -113,18 +113,17 @@ def test_fast_failover_with_a_primary_that_returns(s: Cluster, leader: str) -> N
     s.endure(FAULT_S)
 
 
-@scenario(**ARMED, fault=[faults.PATRONI_KILLED, faults.PATRONI_FROZEN])
+@scenario(**ARMED, fault=faults.PATRONI_KILLED)
+# The test of a frozen Patroni ends when its report is late. That disarms fast failover, except after a Raft election.
+@scenario(**ARMED, fault=faults.PATRONI_FROZEN, raft_leader="primary")
 def test_no_handover_to_a_standby_without_patroni(s: Cluster, fault: faults.Fault) -> None:
     # The primary could not take back a key that names the standby, and there would be no primary for the ttl.
     await_reason(s, "armed")
     primary = s.await_well()
     with fault(s, s.other(primary)):
         with faults.HOST_PAUSED(s, primary):
-            s.endure(s.timing["ttl"] / 3)
-        transfers = [it.text for it in releases(s, s.began)]
-        assert all("released the leader key" in it for it in transfers), transfers
-        # The test of a frozen Patroni takes 2 s. If its last report is too old by then, fast failover disarms instead.
-        assert transfers or fault is faults.PATRONI_FROZEN
+            [release] = await_that(lambda: releases(s, s.began), s.timing["ttl"] / 2, "the release")
+        assert "released the leader key" in release.text, release.text
         resumed = clock.now()
         assert first_commit(s.application, primary, resumed + 1) < resumed + s.timing["ttl"] / 2
     s.await_unchanged(primary)
