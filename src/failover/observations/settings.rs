@@ -26,21 +26,23 @@ impl ProbedSettings {
             .age
             .saturating_sub(scope.config.loop_wait() + SETTLING_TIME);
         for member in &mut scope.members {
-            let probe = member.probe_within(u64::MAX);
+            let is_up = member.accepts_connections();
+            let probe = member.probe_within(u64::MAX).filter(|_| is_up);
+            let read = probe.and_then(|it| it.settings.clone());
             let is_recent = Duration::from_millis(member.probe_age_ms()) < applied;
-            let json = if member.accepts_connections() {
-                probe
-                    .and_then(|it| it.settings.clone())
-                    .filter(|_| is_recent)
-            } else {
-                before.remove(&member.name)
+            let is_current = !is_up || read.is_some() && is_recent;
+            let Some(json) = read.or_else(|| before.remove(&member.name)) else {
+                continue;
             };
-            let Some(json) = json else { continue };
-            if let Some(parameters) = Object::parse(&json) {
-                member.settings = scope.config.postgresql.overridden_by(&parameters);
+            let settings = Object::parse(&json)
+                .map(|it| scope.config.postgresql.overridden_by(&it))
+                // Only another reading shows that commits wait again.
+                .filter(|it| is_current || it.synchronous_commit == SynchronousCommit::None);
+            if let Some(settings) = settings {
+                member.settings = settings;
                 member.are_settings_probed = true;
+                self.0.insert(member.name.clone(), json);
             }
-            self.0.insert(member.name.clone(), json);
         }
         let writer = scope.sync_in_force().map(|sync| &sync.leader);
         let name = scope.primary().or(writer).cloned();

@@ -386,3 +386,26 @@ fn settings_of_the_old_primary_decide_the_loss_although_the_new_one_is_assessed_
     case.judged_at(&mut history, now);
     assert!(!history.observations.trusts_sync_key("/service/orders", "b"));
 }
+
+#[test]
+fn asynchronous_commits_are_remembered_until_a_reading_refutes_them() {
+    let is_trusted_after = |earlier: &str, later: Option<&str>, config_age_s| {
+        let (mut history, now) = (History::default(), Instant::now());
+        let reading = |value| format!(r#"{{"synchronous_commit": "{value}"}}"#).into();
+        let mut case = Case::healthy();
+        case.probes[0].1.settings = Some(reading(earlier));
+        case.clone().judged_at(&mut history, now);
+        case.probes[0].1.settings = later.map(reading);
+        case.age("config", config_age_s, 0);
+        case.clone().judged_at(&mut history, now);
+        case.remove("leader");
+        case.probe("a", "unhealthy", "unreachable");
+        case.judged_at(&mut history, now);
+        history.observations.trusts_sync_key("/service/orders", "b")
+    };
+    // The dynamic configuration has just changed, or the login has failed.
+    assert!(!is_trusted_after("off", Some("off"), 1));
+    assert!(!is_trusted_after("off", None, 900));
+    assert!(is_trusted_after("off", Some("on"), 1));
+    assert!(is_trusted_after("on", None, 900));
+}
