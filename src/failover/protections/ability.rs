@@ -13,7 +13,7 @@ use crate::failover::{
 use crate::patroni::State;
 use crate::patroni::settings::SynchronousCommit;
 use crate::probe::printable_if_any;
-use crate::probe::write_check::WriteState;
+use crate::probe::write_check::{WriteReport, WriteState};
 
 /// The beginning of the obstacle that an upgrade of Patroni removes.
 const OLD_PATRONI: &str = "the servers need Patroni 3.3.7, or 4.0.6 or later";
@@ -36,11 +36,14 @@ pub(super) fn of_each(facts: &Facts, assessed: &ScopeAssessment) -> [(Protection
         &assessed.fast_failover,
         &assessed.stall_failover,
     );
-    let write_check = of_write_check(scope);
-    let stall_failover = match (stall.reason, &write_check) {
-        (ArmingState::NoWriteCheck, Ability::Unable(why)) => Ability::Unable(why.clone()),
-        _ => of_arming(raft, assessed, stall.reason, &stall.obstacle),
-    };
+    // Stall failover also needs the check of the standby, which can recover later than that of the primary.
+    let refusal = scope.members.iter().find_map(|server| {
+        let mut results = server.write_checks.0.iter();
+        results.find_map(|it| of_untested(server, &it.report))
+    });
+    let stall_failover = refusal
+        .filter(|_| stall.reason == ArmingState::NoWriteCheck)
+        .unwrap_or_else(|| of_arming(raft, assessed, stall.reason, &stall.obstacle));
     let is_steady = assessed.failover.answer == FailoverAnswer::Yes
         && assessed.writes.level.is_none()
         && !scope.keys.requested.iter().any(|it| it.is_due(wall))
@@ -64,7 +67,7 @@ pub(super) fn of_each(facts: &Facts, assessed: &ScopeAssessment) -> [(Protection
                 .map_or(Ability::Able, of_failed_mark),
         ),
         (Protection::SyncCheck, of_sync_check(assessed)),
-        (Protection::WriteCheck, write_check),
+        (Protection::WriteCheck, of_write_check(scope)),
         (Protection::CommitGuard, commit_guard::ability(assessed)),
     ]
     .map(|(it, ability)| {
@@ -145,13 +148,21 @@ fn of_write_check(scope: &Scope) -> Ability {
     let primary = scope
         .primary_member()
         .filter(|_| !scope.config.standby_cluster);
-    match primary.and_then(|it| Some((&it.name, &it.write_checks.conclusion()?.report))) {
-        Some((name, report)) if report.state == WriteState::Untested => {
-            let error = report.detail.as_deref().unwrap_or_default();
-            unable_check(&format!("the check fails on {name}: {error}"))
-        }
-        _ => Ability::Able,
+    let Some((server, found)) = primary.and_then(|it| Some((it, it.write_checks.conclusion()?)))
+    else {
+        return Ability::Able;
+    };
+    match found.report.state {
+        // The server may yet refuse the login.
+        WriteState::Waiting | WriteState::Unresponsive => Ability::Undecided,
+        _ => of_untested(server, &found.report).unwrap_or(Ability::Able),
     }
+}
+
+fn of_untested(server: &Server, report: &WriteReport) -> Option<Ability> {
+    let (name, error) = (&server.name, report.detail.as_deref().unwrap_or_default());
+    (report.state == WriteState::Untested)
+        .then(|| unable_check(&format!("the check fails on {name}: {error}")))
 }
 
 fn unable_check(why: &str) -> Ability {

@@ -4,6 +4,7 @@ use super::fast_failover::{Timeline, VERSIONS};
 use super::*;
 use crate::failover::arming::{ArmingState, KeyVersions};
 use crate::probe::audit::AuditReport;
+use crate::probe::write_check::WriteState;
 
 const STANDBY: usize = 1;
 const WITNESS: usize = 2;
@@ -110,6 +111,35 @@ fn lapse_is_an_alarm_after_five_minutes_and_leaves_the_verdict() {
         assert_eq!(cluster.failover.answer, FailoverAnswer::Yes);
         assert_eq!(cluster.condition.state, ServiceState::Impaired);
         assert!(during(&mut timeline, 350..=400, |_| ()).is_protected());
+    }
+}
+
+#[test]
+fn refused_write_check_keeps_its_remedy_through_a_slow_login_and_a_partial_recovery() {
+    fn refused(case: &mut Case) {
+        case.config(r#""synchronous_mode": true, "pg_witness": {"stall_timeout": 10}"#);
+        for server in ["a", "b"] {
+            case.write_check(server, "10.0.0.2:5010", WriteState::Untested);
+        }
+    }
+    let slow: Change = |it| {
+        refused(it);
+        it.write_check("a", "10.0.0.1:5010", WriteState::Waiting);
+    };
+    let recovering: Change = |it| {
+        refused(it);
+        it.write_check("a", "10.0.0.2:5010", WriteState::Commits);
+    };
+    let both = "Stall failover and the write check cannot act, because the check fails on a";
+    let mut timeline = Timeline::new(WITNESS);
+    for (seconds, change, words) in [
+        (0..=340, refused as Change, both),
+        (350..=350, slow, "because the check fails on a"),
+        (360..=360, refused, both),
+        (370..=370, recovering, "because the check fails on b"),
+    ] {
+        let found = alarms(&during(&mut timeline, seconds, change));
+        assert!(found.len() == 1 && found[0].contains(words), "{found:?}");
     }
 }
 
