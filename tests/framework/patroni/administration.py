@@ -89,9 +89,8 @@ def await_status(
 def change_password(s: Cluster, role: str) -> None:
     primary, standby, new = s.primary(), s.standby(), secrets.token_hex(24)
     files = "".join(primary.host.path(it).read_text() for it in (PATRONI_CONFIG, WITNESS_CONFIG))
-    (old,) = map(
-        "".join, re.findall(rf'password: \W?(\w+)\W?\s+username: {role}\n|"{role}",\s+"password": "(\w+)"', files)
-    )
+    pattern = rf'password: \W?(\w+)\W?(?:\s+ssl.*)*\s+username: {role}\n|"{role}",\s+"password": "(\w+)"'
+    (old,) = map("".join, re.findall(pattern, files))
     for node in (primary, standby):
         # The test has reformatted the generated file, in which each password has quotes.
         node.config.write_text(node.config.read_text().replace(f" {old}\n", f' "{old}"\n'))
