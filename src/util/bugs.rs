@@ -125,6 +125,8 @@ bugs! {
     SyncWithoutProof = "sync-without-proof",
     /// A server may lead although it lacks the mark (S33).
     MarkIgnored = "mark-ignored",
+    /// A server that has lacked the mark may lead as soon as it cannot be tested (S33).
+    RefusalForgotten = "refusal-forgotten",
     /// A member whose disk refuses writes acknowledges the entries in its memory (S31).
     MemoryAcknowledges = "memory-acknowledges",
     /// A witness never becomes a voter, however long it follows its leader.

@@ -3,6 +3,19 @@
  * The tracked commit is the stored mark, or precedes it. Older commits are in the window that remains.
  */
 
+#ifdef FAILING_TESTS
+#define is_found_lacking(n) (has_reverted && !node[n].has_commit && !test_fails[n])
+
+/* All later tests of the node fail, until it has been rewound or copied, and is admitted. */
+inline store_refusal(n) {
+    printf("node %d is found to lack the mark, and can then no longer be tested\n", n);
+#ifndef FORGOTTEN_REFUSAL
+    has_refusal[n] = 1;
+#endif
+    test_fails[n] = 1
+}
+#endif
+
 proctype mark() {
     bit me;
 end:
@@ -32,6 +45,13 @@ end:
         node[me].has_commit = 0;
         has_reverted = 1;
         me = 0 }
+#endif
+
+#ifdef FAILING_TESTS
+    :: d_step { is_found_lacking(0) -> store_refusal(0) }
+    :: d_step { is_found_lacking(1) -> store_refusal(1) }
+    :: d_step { has_refusal[0] && node[0].has_commit -> has_refusal[0] = 0; test_fails[0] = 0 }
+    :: d_step { has_refusal[1] && node[1].has_commit -> has_refusal[1] = 0; test_fails[1] = 0 }
 #endif
 
     :: d_step { is_refused(0) -> refuse(0) }

@@ -92,7 +92,13 @@ bit delete_pending;     /* A deletion or a handover of the leader key is in flig
 bit is_marked;          /* The stored mark covers the tracked commit. */
 bit has_reverted;       /* A server has lost that commit. */
 bit is_unbound[2];      /* The node's next renewal of the leader key is a put under a new lease. */
+#ifdef FAILING_TESTS
+bit has_refusal[2];     /* The store has a lasting refusal of the node. */
+bit test_fails[2];      /* The node cannot be tested, as with full pools or a paused replay. */
+#define shows_mark(n) (test_fails[n] -> !has_refusal[n] : !is_marked || node[n].has_commit)
+#else
 #define shows_mark(n) (!is_marked || node[n].has_commit)
+#endif
 #else
 #define shows_mark(n) true
 #endif

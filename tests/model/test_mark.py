@@ -25,6 +25,8 @@ def test_intact_server_is_never_refused(tmp_path, variant, mode):
         ("NO_RELEASE REVERT_DATA", "on"),
         ("HANDOVER_ONLY RELEASE_ONLY REVERT_DATA", "on"),
         ("RELEASE_ONLY REVERT_RAM", "on"),
+        ("NO_RELEASE REVERT_DISK FAILING_TESTS", "on"),
+        ("NO_RELEASE REVERT_DISK FAILING_TESTS", "quorum"),
     ],
 )
 def test_reverted_server_loses_no_marked_commit(tmp_path, variant, mode):
@@ -39,6 +41,7 @@ def test_reverted_server_loses_no_marked_commit(tmp_path, variant, mode):
         ("NO_RELEASE REVERT_DATA UNTESTED_ALONE", "on"),
         ("RELEASE_ONLY REVERT_RAM UNTESTED_ALONE", "on"),
         ("NO_RELEASE REVERT_DATA", "quorum"),
+        ("NO_RELEASE REVERT_DISK FAILING_TESTS FORGOTTEN_REFUSAL", "on"),
     ],
 )
 def test_reverted_server_loses_a_commit_without_a_test(tmp_path, variant, mode):

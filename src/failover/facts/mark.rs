@@ -50,7 +50,7 @@ codes! {
         NotRunning = "not-running",
         /// The server had not reached the mark, and may still do so.
         Replaying = "replaying",
-        /// The server does not have the mark.
+        /// The server does not have the mark. Only this refusal lasts.
         Lacks = "lacks",
     }
 }
@@ -64,6 +64,9 @@ pub struct MarkRefusal {
     pub reason: MarkAbsence,
     /// The ID after that of the server's latest transaction. It ranks servers that lack the mark.
     pub next_xid: Option<u64>,
+    /// The server's timeline. A later one shows that its data has been replaced since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<u64>,
 }
 
 impl StoredMark {
@@ -104,6 +107,7 @@ impl MarkRefusal {
             server: json.get(&["server"])?,
             reason: MarkAbsence::named(&json.get::<String>(&["reason"])?)?,
             next_xid: json.get(&["next_xid"]),
+            timeline: json.get(&["timeline"]),
         })
     }
 }
@@ -141,6 +145,11 @@ impl MarkRecord {
     pub fn refusal(&self, server: &Name) -> Option<&MarkRefusal> {
         self.required()?;
         self.refusals.iter().find(|it| *server == &*it.server)
+    }
+
+    /// Returns the refusal of a server that was found to lack the mark.
+    pub fn lasting_refusal(&self, server: &str) -> Option<&MarkRefusal> {
+        (self.refusal(&server.into())).filter(|it| it.reason == MarkAbsence::Lacks)
     }
 
     /// Returns why a server was last refused, if its PostgreSQL was running.

@@ -13,6 +13,7 @@ fn refuse(scope: &mut Scope, refusals: &[(&str, MarkAbsence, u64)]) {
             server: server.into(),
             reason,
             next_xid: Some(next_xid),
+            timeline: None,
         });
     scope.mark.refusals = refusals.collect();
 }

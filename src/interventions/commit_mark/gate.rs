@@ -5,17 +5,22 @@ use std::cell::RefCell;
 
 use pysyncobj::command;
 
-use super::{Decision, LeadRequest, ReplayProgress, decide, is_chosen, with_refusal};
+use super::{
+    Decision, LeadRequest, ReplayProgress, decide, is_chosen, with_refusal, without_refusal,
+};
 use crate::driver::client::ExecuteError;
 use crate::failover::{MarkAbsence, MarkRecord, StoredMark};
 use crate::interventions::Interventions;
-use crate::kv::{Field, NewRecord};
+use crate::kv::{Field, NewRecord, Store};
 use crate::patroni::Key;
 use crate::probe::Prober;
 use crate::probe::mark::Possession;
 use crate::reactor::{Instant, wall_seconds};
 use crate::util::format::{lsn, shown};
 use crate::util::limits::{ETCD3_WRITE_TIME_MAX, MARK_RESULT_AGE_MAX};
+
+/// The attempts to change the record, which the other server's member may change at the same time.
+const CHANGES_MAX: usize = 3;
 
 /// The tests of one Raft group.
 #[derive(Default)]
@@ -47,7 +52,7 @@ impl Interventions {
     /// Returns `false` if this request of `server` must fail.
     ///
     /// # Errors
-    /// The mark could not be stored as abandoned, so the request must be repeated.
+    /// The consequence of an admission could not be stored, so the request must be repeated.
     pub(crate) async fn admits_leader(
         &self,
         path: &str,
@@ -57,15 +62,22 @@ impl Interventions {
         let Some((mark, possession)) = self.test_for_mark(path, server).await else {
             return Ok(true);
         };
-        let is_chosen = self
-            .driver
-            .view_store(|it| is_chosen(it.store, path, server));
+        let decision = self.driver.view_store(|it| {
+            let (record, is_chosen) = (
+                MarkRecord::read(it.store, path),
+                is_chosen(it.store, path, server),
+            );
+            decide((server, request), possession, &record, is_chosen)
+        });
         let (name, shown, at) = (&self.driver.name, shown(server), lsn(mark.lsn));
-        match decide(request, possession, is_chosen.ok_or(ExecuteError::Unknown)?) {
+        match decision.ok_or(ExecuteError::Unknown)? {
             Decision::Admit if possession == Possession::Unknown => {
                 log::warn!("{name}: mark: a server could not be tested, and is admitted: {shown}");
             }
-            Decision::Admit => {}
+            Decision::Admit => {
+                self.change_mark_record(path, |it| without_refusal(it, server))
+                    .await?;
+            }
             Decision::Abandon => {
                 let abandon = |mut record: MarkRecord| {
                     record.mark.as_mut()?.is_abandoned = true;
@@ -90,9 +102,17 @@ impl Interventions {
         path: &str,
         standby: &str,
     ) -> bool {
-        let tested = self.test_for_mark(path, standby).await;
-        let is_refused = tested
-            .is_some_and(|(_, it)| decide(LeadRequest::Rebind, it, false) == Decision::Refuse);
+        let Some((_, possession)) = self.test_for_mark(path, standby).await else {
+            return true;
+        };
+        let decision = self.driver.view_store(|it| {
+            let record = MarkRecord::read(it.store, path);
+            decide((standby, LeadRequest::Rebind), possession, &record, false)
+        });
+        let is_refused = decision != Some(Decision::Admit);
+        if is_refused {
+            self.store_refusal(path, standby, possession).await;
+        }
         if is_refused && let Some(times) = self.throttles.count("handover without mark") {
             let (name, standby) = (&self.driver.name, shown(standby));
             log::warn!(
@@ -128,12 +148,11 @@ impl Interventions {
         Some((mark, last.as_ref()?.possession))
     }
 
-    /// Logs a refusal, and stores it for the status of every member. Patroni's next request repeats that.
+    /// Stores and logs a refusal.
     async fn report_refusal(&self, path: &str, server: &str, possession: Possession, at: &str) {
-        let refusal =
-            (self.mark_tests.replay.borrow_mut()).refusal(server, possession, Instant::now());
-        if let Some(times) = self.throttles.count(refusal.reason.as_str()) {
-            let why = match refusal.reason {
+        let reason = self.store_refusal(path, server, possession).await;
+        if let Some(times) = self.throttles.count(reason.as_str()) {
+            let why = match reason {
                 MarkAbsence::NotRunning => "its PostgreSQL is not running yet",
                 MarkAbsence::Replaying => "it has not replayed its WAL up to the mark",
                 MarkAbsence::Lacks => "it lacks the mark",
@@ -141,20 +160,32 @@ impl Interventions {
             let (name, server) = (&self.driver.name, shown(server));
             log::warn!("{name}: mark: a server may not lead, because {why}: {server}, {at}{times}");
         }
+    }
+
+    /// Stores a refusal for every member, and returns the reason that is in force. After a failure, Patroni's
+    /// next request repeats the write.
+    async fn store_refusal(&self, path: &str, server: &str, possession: Possession) -> MarkAbsence {
+        let refusal =
+            (self.mark_tests.replay.borrow_mut()).refusal(server, possession, Instant::now());
         let _ = self
-            .change_mark_record(path, |it| with_refusal(it, refusal))
+            .change_mark_record(path, |it| with_refusal(it, refusal.clone()))
             .await;
+        let record = self
+            .driver
+            .view_store(|it| MarkRecord::read(it.store, path));
+        let stored = record.as_ref().and_then(|it| it.lasting_refusal(server));
+        stored.unwrap_or(&refusal).reason
     }
 
     /// Writes `status` again with the same value, unless `change` returns `None`.
     async fn change_mark_record(
         &self,
         path: &str,
-        change: impl FnOnce(MarkRecord) -> Option<MarkRecord>,
+        change: impl Fn(MarkRecord) -> Option<MarkRecord>,
     ) -> Result<(), ExecuteError> {
         let key = Key::Status.at(path);
-        let command = self.driver.view_store(|it| {
-            let (status, record) = (it.store.record(&key)?, MarkRecord::read(it.store, path));
+        let command = |store: &Store| {
+            let (status, record) = (store.record(&key)?, MarkRecord::read(store, path));
             record.required()?;
             let changed = NewRecord::default()
                 .copy(Field::Value, status)?
@@ -166,13 +197,17 @@ impl Interventions {
                 &changed.build(),
                 &[status.unless_changed()?],
             ))
-        });
-        let Some(command) = command.ok_or(ExecuteError::Unknown)? else {
-            return Ok(());
         };
-        let committed = self.driver.commit(command, ETCD3_WRITE_TIME_MAX).await?;
-        (committed.changes > 0)
-            .then_some(())
-            .ok_or(ExecuteError::Refused)
+        for _ in 0..CHANGES_MAX {
+            let command = self.driver.view_store(|it| command(it.store));
+            let Some(command) = command.ok_or(ExecuteError::Unknown)? else {
+                return Ok(());
+            };
+            let committed = self.driver.commit(command, ETCD3_WRITE_TIME_MAX).await?;
+            if committed.changes > 0 {
+                return Ok(());
+            }
+        }
+        Err(ExecuteError::Refused)
     }
 }

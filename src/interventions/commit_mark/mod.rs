@@ -6,7 +6,8 @@
 //! server that Patroni may promote has it.
 //!
 //! A wrong refusal leaves the cluster without a primary. A server that cannot be tested is therefore
-//! admitted, and so is one that an operator has chosen. The latter abandons a mark that it has not shown.
+//! admitted, unless it has already been found to lack the mark. A server that an operator has chosen is
+//! always admitted, and abandons a mark that it has not shown.
 
 use std::time::Duration;
 
@@ -50,18 +51,33 @@ pub(super) enum Decision {
     Refuse,
 }
 
-/// Decides on a request. `is_chosen` is the result of [`is_chosen`].
-pub(super) fn decide(request: LeadRequest, possession: Possession, is_chosen: bool) -> Decision {
+/// Decides on a request of `server`. `is_chosen` is the result of [`is_chosen`].
+pub(super) fn decide(
+    (server, request): (&str, LeadRequest),
+    possession: Possession,
+    record: &MarkRecord,
+    is_chosen: bool,
+) -> Decision {
+    let refusal = record.lasting_refusal(server);
+    let refusal = refusal.filter(|_| !planted(Bug::RefusalForgotten));
+    // A refused server reaches a later timeline only by following a primary that has the mark.
+    let has_followed = |now: Shortfall| {
+        let marked = record.required().map(|it| it.timeline);
+        !now.is_promoted && now.timeline > marked.max(refusal.and_then(|it| it.timeline))
+    };
     match possession {
         _ if planted(Bug::MarkIgnored) => Decision::Admit,
         Possession::Has => Decision::Admit,
+        Possession::Unconfirmed(it) if refusal.is_none() || has_followed(it) => Decision::Admit,
         _ if is_chosen => Decision::Abandon,
         // Patroni promotes only the holder of the key, so an operator has promoted this server, as in a pause.
-        Possession::Lacks(it) if it.is_promoted && request == LeadRequest::Take => {
+        Possession::Lacks(it) | Possession::Unconfirmed(it)
+            if it.is_promoted && request == LeadRequest::Take =>
+        {
             Decision::Abandon
         }
-        Possession::Unknown => Decision::Admit,
-        Possession::Lacks(_) | Possession::NotRunning => Decision::Refuse,
+        Possession::Unknown if refusal.is_none() => Decision::Admit,
+        _ => Decision::Refuse,
     }
 }
 
@@ -140,14 +156,24 @@ pub(super) fn next_record(store: &Store, path: &str, own: MarkRecord) -> MarkRec
     }
 }
 
-/// Returns the record with this refusal, unless it has that already.
+/// Returns the record with this refusal, unless it has that already, or a lasting one of the same server.
 pub(super) fn with_refusal(mut record: MarkRecord, refusal: MarkRefusal) -> Option<MarkRecord> {
-    if record.refusals.contains(&refusal) {
+    let lasting = record.lasting_refusal(&refusal.server);
+    let is_weaker =
+        |it: &MarkRefusal| refusal.reason != MarkAbsence::Lacks || refusal.timeline < it.timeline;
+    if record.refusals.contains(&refusal) || lasting.is_some_and(is_weaker) {
         return None;
     }
     record.refusals.retain(|it| it.server != refusal.server);
     record.refusals.insert(0, refusal);
     record.refusals.truncate(STATUS_MEMBERS_MAX);
+    Some(record)
+}
+
+/// Returns the record without the lasting refusal of an admitted server, if it has one.
+pub(super) fn without_refusal(mut record: MarkRecord, server: &str) -> Option<MarkRecord> {
+    record.lasting_refusal(server)?;
+    record.refusals.retain(|it| it.server != server);
     Some(record)
 }
 
@@ -164,11 +190,11 @@ impl ReplayProgress {
         possession: Possession,
         now: Instant,
     ) -> MarkRefusal {
-        let (reason, next_xid) = match possession {
+        let (reason, found) = match possession {
             Possession::Lacks(it) if self.advances(server, it, now) => {
                 (MarkAbsence::Replaying, None)
             }
-            Possession::Lacks(it) => (MarkAbsence::Lacks, it.next_xid),
+            Possession::Lacks(it) => (MarkAbsence::Lacks, Some(it)),
             _ => {
                 self.0 = None;
                 (MarkAbsence::NotRunning, None)
@@ -177,7 +203,8 @@ impl ReplayProgress {
         MarkRefusal {
             server: server.into(),
             reason,
-            next_xid,
+            next_xid: found.and_then(|it| it.next_xid),
+            timeline: found.and_then(|it| it.timeline),
         }
     }
 

@@ -42,28 +42,89 @@ fn lacking(replayed: Option<u64>, is_promoted: bool) -> Possession {
     Possession::Lacks(Shortfall {
         replayed,
         next_xid: Some(7),
+        timeline: Some(1),
         is_promoted,
     })
 }
 
-#[test]
-fn server_without_the_mark_leads_only_if_it_is_untested_or_chosen() {
-    // The decisions on Take, Rebind and Alone, and on each of them for a chosen server.
-    for (possession, expected, if_chosen) in [
-        (Possession::Has, [Admit; 3], Admit),
-        (Possession::Unknown, [Admit; 3], Abandon),
-        (Possession::NotRunning, [Refuse; 3], Abandon),
-        (lacking(None, false), [Refuse; 3], Abandon),
-        (lacking(None, true), [Abandon, Refuse, Refuse], Abandon),
-    ] {
-        let decisions =
-            |is_chosen| [Take, Rebind, Alone].map(|it| decide(it, possession, is_chosen));
+fn unconfirmed(timeline: Option<u64>, is_promoted: bool) -> Possession {
+    Possession::Unconfirmed(Shortfall {
+        timeline,
+        is_promoted,
+        ..Shortfall::default()
+    })
+}
+
+fn refusal(possession: Possession) -> MarkRefusal {
+    ReplayProgress::default().refusal("pg2", possession, Instant::now())
+}
+
+/// Checks the decisions on Take, Rebind and Alone, and on each of them for a chosen server.
+fn assert_decisions(record: &MarkRecord, cases: &[(Possession, [Decision; 3], Decision)]) {
+    for &(possession, expected, if_chosen) in cases {
+        let decisions = |is_chosen| {
+            [Take, Rebind, Alone].map(|it| decide(("pg2", it), possession, record, is_chosen))
+        };
         assert_eq!(
             (decisions(false), decisions(true)),
             (expected, [if_chosen; 3]),
             "{possession:?}"
         );
     }
+}
+
+#[test]
+fn server_without_the_mark_leads_only_if_it_is_untested_or_chosen() {
+    let cases = [
+        (Possession::Has, [Admit; 3], Admit),
+        (unconfirmed(Some(1), false), [Admit; 3], Admit),
+        (Possession::Unknown, [Admit; 3], Abandon),
+        (Possession::NotRunning, [Refuse; 3], Abandon),
+        (lacking(None, false), [Refuse; 3], Abandon),
+        (lacking(None, true), [Abandon, Refuse, Refuse], Abandon),
+    ];
+    assert_decisions(&marked(5), &cases);
+    for passing in [Possession::NotRunning, lacking(Some(10), false)] {
+        assert_decisions(&with_refusal(marked(5), refusal(passing)).unwrap(), &cases);
+    }
+}
+
+#[test]
+fn server_that_has_lacked_the_mark_needs_proof_or_force() {
+    let mut record = with_refusal(marked(5), refusal(lacking(None, false))).unwrap();
+    let cases = [
+        (Possession::Has, [Admit; 3], Admit),
+        (Possession::Unknown, [Refuse; 3], Abandon),
+        (unconfirmed(None, false), [Refuse; 3], Abandon),
+        (unconfirmed(Some(1), false), [Refuse; 3], Abandon),
+        (unconfirmed(Some(2), false), [Admit; 3], Admit),
+        (
+            unconfirmed(Some(2), true),
+            [Abandon, Refuse, Refuse],
+            Abandon,
+        ),
+    ];
+    assert_decisions(&record, &cases);
+    // This server had begun a timeline of its own before it was refused.
+    record.refusals[0].timeline = Some(2);
+    let on_own_timeline = (unconfirmed(Some(2), false), [Refuse; 3], Abandon);
+    assert_decisions(&record, &[on_own_timeline]);
+}
+
+#[test]
+fn lasting_refusal_is_deleted_by_an_admission_and_not_replaced_by_a_weaker_one() {
+    let record = with_refusal(marked(5), refusal(lacking(None, false))).unwrap();
+    let without_timeline = Possession::Lacks(Shortfall::default());
+    for weaker in [
+        Possession::NotRunning,
+        Possession::Unknown,
+        lacking(Some(10), false),
+        without_timeline,
+    ] {
+        assert_eq!(with_refusal(record.clone(), refusal(weaker)), None);
+    }
+    assert_eq!(without_refusal(record.clone(), "pg1"), None);
+    assert_eq!(without_refusal(record, "pg2"), Some(marked(5)));
 }
 
 #[test]
@@ -164,7 +225,7 @@ fn each_put_of_the_leader_key_begins_a_tenure() {
 
 #[test]
 fn refusal_is_stored_once_and_ends_with_its_mark() {
-    let refusal = ReplayProgress::default().refusal("pg2", lacking(None, false), Instant::now());
+    let refusal = refusal(lacking(None, false));
     let record = with_refusal(marked(5), refusal.clone()).unwrap();
     let store = store(&[INITIALIZE, SYNCHRONOUS, STATUS], &record);
     assert_eq!(MarkRecord::read(&store, PATH), record);

@@ -2,7 +2,7 @@
 //!
 //! A standby's WAL position suffices, so an ordinary failover needs no login. The position of the mark's
 //! author does not, because its crash recovery skips to the next WAL segment. The author must therefore also
-//! know the transaction as committed, unless no login is possible.
+//! know the transaction as committed. Without a login, its possession stays unconfirmed.
 
 use std::rc::Rc;
 
@@ -17,6 +17,8 @@ use crate::probe::rest_api::PatroniAnswer;
 pub enum Possession {
     /// The server has the mark.
     Has,
+    /// The server's WAL position is beyond the mark, but the response that would prove possession is missing.
+    Unconfirmed(Shortfall),
     /// The server does not have the mark, or has not replayed it yet.
     Lacks(Shortfall),
     /// PostgreSQL is stopped, or does not accept connections yet.
@@ -28,10 +30,12 @@ pub enum Possession {
 /// The state of a server that has not shown the mark.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Shortfall {
-    /// The position up to which the server has replayed, unless it runs as a primary.
+    /// The position up to which the server has replayed, if further replay could reach the mark.
     pub replayed: Option<u64>,
     /// The ID after that of the server's latest transaction, if a login was possible.
     pub next_xid: Option<u64>,
+    /// The server's timeline, if its Patroni has responded.
+    pub timeline: Option<u64>,
     /// Whether the server runs as the primary of a later timeline than the mark's.
     pub is_promoted: bool,
 }
@@ -78,21 +82,27 @@ impl Evidence {
         let timeline = patroni.and_then(|it| it.timeline);
         let has_wal =
             position >= self.mark.lsn && timeline.is_none_or(|it| it >= self.mark.timeline);
-        if has_wal && !(self.is_author && reading.is_some_and(|it| !it.is_committed)) {
-            return Possession::Has;
-        }
-        // After a restart, a standby shows only the WAL that it has replayed.
-        if patroni.is_some_and(|it| it.is_replay_paused)
-            || reading.is_some_and(|it| it.is_replay_held)
-        {
-            return Possession::Unknown;
-        }
-        Possession::Lacks(Shortfall {
-            replayed: reading.map_or(patroni.and_then(|it| it.replayed), |it| it.replayed),
+        let is_committed = reading.map(|it| it.is_committed);
+        let replayed = reading.map_or(patroni.and_then(|it| it.replayed), |it| it.replayed);
+        let shortfall = Shortfall {
+            replayed: replayed.filter(|it| !has_wal || *it < self.mark.lsn),
             next_xid: reading.map(|it| it.next_xid),
+            timeline,
             is_promoted: patroni.is_some_and(|it| it.is_primary)
                 && timeline > Some(self.mark.timeline),
-        })
+        };
+        // After a restart, a standby shows only the WAL that it has replayed.
+        let is_replay_held = patroni.is_some_and(|it| it.is_replay_paused)
+            || reading.is_some_and(|it| it.is_replay_held);
+        if has_wal && (is_committed == Some(true) || !self.is_author && timeline.is_some()) {
+            Possession::Has
+        } else if has_wal && !(self.is_author && is_committed == Some(false)) {
+            Possession::Unconfirmed(shortfall)
+        } else if is_replay_held {
+            Possession::Unknown
+        } else {
+            Possession::Lacks(shortfall)
+        }
     }
 
     /// A Patroni that has just started reports "starting" until it can connect, also to a full server.
@@ -169,6 +179,10 @@ mod tests {
         matches!(possession, Possession::Lacks(_))
     }
 
+    fn is_unconfirmed(possession: Possession) -> bool {
+        matches!(possession, Possession::Unconfirmed(_))
+    }
+
     #[test]
     fn standby_that_has_received_the_mark_needs_no_login() {
         let needs_login = |is_author, received| {
@@ -189,13 +203,15 @@ mod tests {
     }
 
     #[test]
-    fn author_must_know_the_transaction_unless_no_login_is_possible() {
+    fn position_of_the_author_is_no_proof() {
         let of = |login| conclusion(true, Some(standby(None, 9000, 2)), login);
-        assert!(lacks(of(Some(Ok(reading(9000, false))))));
+        let is_final = |it| matches!(it, Possession::Lacks(Shortfall { replayed: None, .. }));
+        assert!(is_final(of(Some(Ok(reading(9000, false))))));
+        assert_eq!(of(Some(Ok(reading(9000, true)))), Possession::Has);
         let rejected = Some(Err(LoginFailure::Rejected("".into())));
         let is_full = unavailable(ProbeAnswer::TooManyConnections);
-        for login in [Some(Ok(reading(9000, true))), rejected, is_full, None] {
-            assert_eq!(of(login), Possession::Has);
+        for login in [rejected, is_full, None] {
+            assert!(is_unconfirmed(of(login)));
         }
     }
 
@@ -207,7 +223,8 @@ mod tests {
         };
         for patroni in [None, Some(other)] {
             let of = |login| conclusion(false, patroni.clone(), login);
-            assert_eq!(of(Some(Ok(reading(5000, false)))), Possession::Has);
+            assert_eq!(of(Some(Ok(reading(5000, true)))), Possession::Has);
+            assert!(is_unconfirmed(of(Some(Ok(reading(5000, false))))));
             assert!(lacks(of(Some(Ok(reading(4999, false))))));
             assert_eq!(of(None), Possession::Unknown);
         }
@@ -266,6 +283,7 @@ mod tests {
                 ..PatroniAnswer::default()
             };
             let shortfall = Shortfall {
+                timeline: Some(timeline),
                 is_promoted: expected,
                 ..Shortfall::default()
             };

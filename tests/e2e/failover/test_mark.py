@@ -109,6 +109,50 @@ def test_reverted_server_that_boots_first_waits_for_the_other(s, reverted):
     assert s.await_well() is intact
 
 
+@scenario(**RECOMMENDED, reverted=["primary", "standby"])
+def test_refusal_outlasts_a_failed_test_and_restarts(s, reverted):
+    old = s.in_role(reverted)
+    intact = s.other(old)
+    lose_both_servers(s, old)
+    old.start()
+    await_refusal(s, old)
+    with ExitStack() as obstacle:
+        if reverted == "primary":
+            obstacle.enter_context(faults.CONNECTIONS_EXHAUSTED(s, old))
+        else:
+            s.query(old, "SELECT pg_wal_replay_pause()")
+        s.endure(WINDOW_S)
+        assert s.primary() is None
+        with faults.DCS_KILLED(s, old):
+            pass
+        s.endure(2 * WINDOW_S)
+        await_refusal(s, old)
+    s.query(old, "SELECT pg_wal_replay_resume()")
+    intact.start()
+    advice.await_role(s, intact, "primary")
+    restore_redundancy(s)
+
+
+@scenario(**LIGHT, ends_degraded=True)
+def test_standby_whose_replay_has_stood_still_leads_with_full_pools(s):
+    """The restore of an older data directory, and later of the missing WAL, stands for a very slow replay."""
+    standby = s.standby()
+    age_snapshot(s, standby)
+    for node in s.nodes.values():
+        node.machine.unplug()
+    for node in s.nodes.values():
+        node.crash()
+    standby.host.shell(f"cp -a {DATA_DIR}/pg_wal {DATABASE_DISK}/wal")
+    restore_snapshot(standby)
+    standby.start()
+    await_refusal(s, standby)
+    with faults.CONNECTIONS_EXHAUSTED(s, standby):
+        standby.host.shell(f"cp -p {DATABASE_DISK}/wal/0* {DATA_DIR}/pg_wal")
+        await_that(lambda: standby.ask_rest_api("patroni")["role"] == "primary", 60, s.describe, every_s=1)
+    advice.await_role(s, standby, "primary")
+    assert not judgement.lost_writes(s)
+
+
 @scenario(**LIGHT, patroni=rotate(NEWEST, *RELEASES[:-1]))
 def test_reverted_primary_that_returns_within_the_ttl_loses_the_key(s):
     primary, standby = s.primary(), s.standby()

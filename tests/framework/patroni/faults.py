@@ -114,11 +114,12 @@ def _freeze_child(title: str) -> Steps:
 
 def _exhaust_connections(s: Cluster, node: Node) -> Iterator[None]:
     """Idle sessions of the application take every free connection slot."""
+    conninfo = s.conninfo([node.machine.address], connect_timeout=30, target_session_attrs="any")
 
     def fill(sessions: ExitStack) -> None:
         with suppress(psycopg.OperationalError):
             while True:
-                sessions.callback(psycopg.connect(s.conninfo([node.machine.address], connect_timeout=30)).close)
+                sessions.callback(psycopg.connect(conninfo).close)
 
     with ExitStack() as sessions:
         # A probe may hold a slot during the first pass.

@@ -53,6 +53,7 @@ fn deposed_primary_is_lossless_only_if_it_has_not_run() {
             server: "pg1".into(),
             reason,
             next_xid: None,
+            timeline: None,
         }];
         watch.see(CURRENT + 1, "pg2", Some(2), Some(Freed::Released));
         let failover = watch.primaries.failovers().last().unwrap();
