@@ -72,6 +72,7 @@ fn load_in_new_sessions(patroni: &PatroniAccess, account: &Metadata) -> Result<(
     let (server, session_file) = (inspect()?, Path::new(SESSION_FILE));
     let is_loaded_by_sessions = fs::metadata(session_file).is_ok_and(|it| it.len() > 0);
     if server.has_guard && !is_loaded_by_sessions {
+        note_logical_replication(&server);
         return Ok(());
     }
     if !TESTED_VERSIONS.contains(&server.version) {
@@ -108,7 +109,18 @@ fn load_in_new_sessions(patroni: &PatroniAccess, account: &Metadata) -> Result<(
     if server.has_role_list {
         return Err(needs_restart("ALTER ROLE or ALTER DATABASE"));
     }
+    note_logical_replication(&server);
     Ok(())
+}
+
+/// WAL senders and subscriptions have only the guard that the server has started with.
+fn note_logical_replication(server: &Server) {
+    if !server.guards_logical_replication {
+        print(
+            "Note: logical replication does not wait for the standby until PostgreSQL restarts with this commit \
+             guard. If the cluster uses it, run pg-witness maintain at a time of your choice.\n",
+        );
+    }
 }
 
 /// Returns `true` as soon as a new session has the guard.

@@ -6,6 +6,7 @@
 //! one page of WAL again and again, and answers each message of its consumer with a keepalive.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -19,6 +20,10 @@ const SLOW_IDLE_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// Keepalives do not accumulate to a longer queue.
 const KEEPALIVE_BYTES_MAX: u64 = 4096;
+
+/// The commit guard reads `postmaster.pid` four times a second while it makes a sender wait for the standby, and
+/// ends that sender if the standby is lost. A finished sender reads far more between two observations.
+const GUARD_READ_BYTES: RangeInclusive<u64> = 1..=4096;
 
 /// The CPU time without system calls that shows a decoding in memory, in ticks of 10 ms.
 const COMPUTING_TICKS: u64 = 50;
@@ -111,7 +116,9 @@ impl Progress {
     fn observe(&mut self, sender: Sender, is_wal_complete: bool, now: Instant) {
         let has_decoded = self.has_decoded(&sender);
         let has_delivered = self.has_delivered(sender.connection, now);
-        if has_decoded || has_delivered || !is_wal_complete {
+        let read_bytes = (sender.usage.read_bytes).saturating_sub(self.last.usage.read_bytes);
+        let waits_for_standby = GUARD_READ_BYTES.contains(&read_bytes);
+        if has_decoded || has_delivered || waits_for_standby || !is_wal_complete {
             (self.advanced, self.usage_then) = (now, sender.usage.clone());
         }
         (self.last, self.observed) = (sender, now);
@@ -194,7 +201,7 @@ mod tests {
 
     #[test]
     fn sender_is_ended_only_when_it_does_nothing_new() {
-        let cases: [(&str, Behaviour, Option<u64>); 13] = [
+        let cases: [(&str, Behaviour, Option<u64>); 14] = [
             ("finished", spin, Some(4)),
             (
                 "floods keepalives",
@@ -241,6 +248,11 @@ mod tests {
                     it.files = [(s.min(50).to_string().into(), 16 * MB)].into();
                 },
                 Some(54),
+            ),
+            (
+                "waits for the standby after it has read much",
+                |it, s| it.usage.read_bytes = s.min(1) * 400 * MB + s * 500,
+                None,
             ),
             ("spills", |it, s| it.usage.written_bytes = s, None),
             ("computes", |it, s| it.usage.user_ticks = s * 30, None),

@@ -5,6 +5,7 @@ import json
 import os
 import re
 import signal
+import subprocess
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
@@ -36,6 +37,7 @@ fsync = off
 # Each log message of a session processes a pending cancel request.
 log_min_duration_statement = 0
 """
+GUARDS_LOGICAL = "SELECT setting FROM pg_settings WHERE name = 'pg_witness.guards_logical_replication'"
 INSERT = "INSERT INTO t VALUES (1)"
 #: In the bit masks of /proc/PID/status.
 SIGINT = 1 << (signal.SIGINT - 1)
@@ -169,11 +171,11 @@ TIMED_OUT = {
 }
 
 
-def holds_a_request(session: Session) -> bool:
-    """Returns whether SIGINT is pending and blocked in the session's process."""
+def has_handled_sigint(session: Session) -> bool:
+    """Returns whether the session's process sleeps, and has no SIGINT that it could still receive."""
     status = Path(f"/proc/{session.info.backend_pid}/status").read_text()
     masks = {name: int(mask, 16) for name, mask in re.findall(r"(ShdPnd|SigPnd|SigBlk):\s(\w+)", status)}
-    return bool((masks["ShdPnd"] | masks["SigPnd"]) & masks["SigBlk"] & SIGINT)
+    return "(sleeping)" in status and not (masks["ShdPnd"] | masks["SigPnd"]) & ~masks["SigBlk"] & SIGINT
 
 
 @pytest.fixture
@@ -196,7 +198,10 @@ def test_cancelled_commit_waits_for_the_standby(tested, pool, loading):
     if loading == "at the start":
         tested.install_guard()
     tested.start()
-    assert ("new sessions have the commit guard" in tested.install_guard()) == (loading != "at the start")
+    printed = tested.install_guard()
+    for text in ("new sessions have the commit guard", "logical replication does not wait"):
+        assert (text in printed) == (loading != "at the start")
+    assert tested.query(GUARDS_LOGICAL) == (["on"] if loading == "at the start" else [])
     for name in ("commit", "rollback", "timeout"):
         tested.query(f"BEGIN; CREATE TABLE prepared_{name} (); PREPARE TRANSACTION '{name}'")
     lose_standby(tested)
@@ -206,7 +211,9 @@ def test_cancelled_commit_waits_for_the_standby(tested, pool, loading):
     await_that(lambda: tested.count_waits() == len(commits), 30, lambda: results)
     for name in CANCELLED:
         sessions[name].cancel()
-    await_that(lambda: all(map(holds_a_request, sessions.values())), 30, lambda: results)
+    overdue = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query_start < now() - interval '2.5s'"
+    await_that(lambda: len(tested.query(overdue)) == len(commits), 30, lambda: results)
+    await_that(lambda: all(map(has_handled_sigint, sessions.values())), 30, lambda: results)
 
     with tested.connect() as reader:
         query = pool.submit(Commit((f"SELECT {ENDLESS}",)).run, reader)
@@ -219,6 +226,35 @@ def test_cancelled_commit_waits_for_the_standby(tested, pool, loading):
     assert {name: it.result(30) for name, it in results.items()} == {name: it.result for name, it in commits.items()}
     assert tested.query("SELECT count(*) FROM t") == [7]
     assert tested.query("SELECT gid FROM pg_prepared_xacts") == ["new"]
+
+
+THREAD = """
+#include <pthread.h>
+#include <unistd.h>
+static void *idle(void *_) { for (;;) pause(); }
+__attribute__((constructor)) static void start(void) { pthread_t it; pthread_create(&it, 0, idle, 0); }
+"""
+
+
+def test_cancelled_commit_waits_in_a_session_with_a_thread(running, pool):
+    library = running.file("thread.so")
+    subprocess.run(
+        ["cc", "-shared", "-fPIC", "-Wl,-z,nodelete", "-o", library, "-xc", "-"], input=THREAD, text=True, check=True
+    )
+    running.install_guard()
+    lose_standby(running)
+    session = running.connect()
+    # The thread starts before the server rejects the library.
+    with pytest.raises(psycopg.Error, match="magic block"):
+        session.execute(f"LOAD '{DATA}/thread.so'")
+    assert len(os.listdir(f"/proc/{session.info.backend_pid}/task")) == 2
+    result = pool.submit(Commit((INSERT,)).run, session)
+    await_that(running.count_waits, 30, "the commit")
+    session.cancel()
+    with pytest.raises(TimeoutError):
+        result.result(1)
+    running.alter_system("synchronous_standby_names", "")
+    assert result.result(30) == "success"
 
 
 def test_terminated_commit_is_not_acknowledged_and_the_setting_turns_the_guard_off(running, pool):
@@ -248,6 +284,11 @@ def test_session_can_be_cancelled_after_a_commit_has_failed(running):
             other.execute("COMMIT")
         with pytest.raises(psycopg.errors.UndefinedObject):
             one.execute("COMMIT PREPARED 'absent'")
+        one.execute("DO $$BEGIN EXECUTE 'COMMIT PREPARED ''absent'''; EXCEPTION WHEN others THEN END$$")
+        other.execute("BEGIN; SAVEPOINT a")
+        with pytest.raises(psycopg.errors.ActiveSqlTransaction):
+            other.execute("COMMIT PREPARED 'absent'")
+        other.execute("ROLLBACK TO a")
         for session in (one, other):
             assert Commit(("SET statement_timeout = 200", f"SELECT {ENDLESS}")).run(session) == "cancelled"
 
@@ -260,7 +301,7 @@ def test_own_libraries_stay(running, file):
     await_that(lambda: running.loads("auto_explain"), 30, "the reload")
     printed = running.install_guard()
     assert running.loads("auto_explain")
-    assert running.loads() == (file == "postgresql.base.conf") == ("pg-witness maintain" not in printed)
+    assert running.loads() == (file == "postgresql.base.conf") == ("does not protect" not in printed)
 
     running.append("postgresql.base.conf", "shared_preload_libraries = 'pg_stat_statements'")
     running.start()
@@ -297,7 +338,7 @@ def test_module_is_replaced_by_renaming_and_outlasts_the_package(running):
     with module.open("ab") as file:
         file.write(b"another release")
     with running.connect() as session, module.open("rb") as former:
-        assert MODULE in running.install_guard() and running.install_guard() == ""
+        assert MODULE in running.install_guard() and "Changed" not in running.install_guard()
         assert module.read_bytes() == current != former.read()
         session.execute("CREATE TABLE t ()")
     running.host.shell("rm /usr/local/bin/pg-witness")
@@ -331,7 +372,7 @@ def test_server_that_cannot_load_the_guard_starts_and_admits_logins(running, dam
     running.host.shell(DAMAGES[damage])
     running.start("postgres" if damage == "another host" else WRAPPER)
     assert not running.loads()
-    assert ("Note: " in running.install_guard()) == (damage == "noexec")
+    assert ("does not protect" in running.install_guard()) == (damage == "noexec")
     assert running.loads() == (damage != "noexec")
 
 

@@ -1,29 +1,47 @@
 //! The functions of the C library. Their constants are the same in glibc and musl, on x86-64 and aarch64.
 
 use core::ffi::{CStr, c_char, c_int, c_void};
-use core::ptr::{NonNull, null_mut};
+use core::ptr::{NonNull, null, null_mut};
 
 const SIGINT: c_int = 2;
-const SIG_BLOCK: c_int = 0;
-const SIG_UNBLOCK: c_int = 1;
+const SIGTERM: c_int = 15;
+const SA_RESTART: c_int = 0x1000_0000;
+const O_RDONLY: c_int = 0;
 const RTLD_LAZY: c_int = 1;
 
 /// The handle with which `dlsym` searches the executable and its libraries.
 pub const RTLD_DEFAULT: *mut c_void = null_mut();
 
-type SignalSet = [u64; 16];
+/// `struct sigaction`.
+#[derive(Clone, Copy)]
+#[repr(C)]
+pub struct SignalAction {
+    handler: *const c_void,
+    mask: [u64; 16],
+    flags: c_int,
+    restorer: *const c_void,
+}
 
-static ONLY_SIGINT: SignalSet = {
-    let mut set = [0; 16];
-    set[0] = 1 << (SIGINT - 1);
-    set
-};
+impl SignalAction {
+    pub fn new(handler: extern "C" fn(c_int)) -> Self {
+        Self {
+            handler: handler as *const c_void,
+            mask: [0; 16],
+            flags: SA_RESTART,
+            restorer: null(),
+        }
+    }
+}
 
 unsafe extern "C" {
     #[cfg(not(test))]
     pub safe fn abort() -> !;
     safe fn raise(signal: c_int) -> c_int;
-    fn sigprocmask(how: c_int, set: *const SignalSet, old: *mut SignalSet) -> c_int;
+    fn sigaction(signal: c_int, new: *const SignalAction, old: *mut SignalAction) -> c_int;
+    #[link_name = "open"]
+    fn open_file(path: *const c_char, flags: c_int, ...) -> c_int;
+    fn read(file: c_int, buffer: *mut c_void, size: usize) -> isize;
+    fn close(file: c_int) -> c_int;
     fn dlopen(path: *const c_char, flags: c_int) -> *mut c_void;
     fn dlsym(library: *mut c_void, name: *const c_char) -> *mut c_void;
     fn getenv(name: *const c_char) -> *const c_char;
@@ -33,15 +51,35 @@ unsafe extern "C" {
     pub fn snprintf(buffer: *mut c_char, size: usize, format: *const c_char, ...) -> c_int;
 }
 
-/// Blocks or unblocks SIGINT. The handler of a pending signal runs before this function returns.
-pub fn set_sigint_blocked(is_blocked: bool) {
-    let how = if is_blocked { SIG_BLOCK } else { SIG_UNBLOCK };
-    // SAFETY: the set has the size of `sigset_t`, and the former mask is not requested.
-    unsafe { sigprocmask(how, &ONLY_SIGINT, null_mut()) };
+/// Installs the action for SIGINT in all threads, and returns the former one.
+pub fn replace_sigint_action(new: &SignalAction) -> SignalAction {
+    let mut old = *new;
+    // SAFETY: both have the layout of `struct sigaction`.
+    unsafe { sigaction(SIGINT, new, &raw mut old) };
+    old
 }
 
 pub fn raise_sigint() {
     raise(SIGINT);
+}
+
+pub fn raise_sigterm() {
+    raise(SIGTERM);
+}
+
+/// Returns the beginning of a file, or nothing if it is unreadable.
+pub fn read_file<'a>(path: &CStr, buffer: &'a mut [u8]) -> &'a [u8] {
+    // SAFETY: the path is a C string, `read` stays within the buffer, and the descriptor is our own.
+    let size = unsafe {
+        let file = open_file(path.as_ptr(), O_RDONLY);
+        if file < 0 {
+            return &[];
+        }
+        let size = read(file, buffer.as_mut_ptr().cast(), buffer.len());
+        close(file);
+        size
+    };
+    buffer.get(..size as usize).unwrap_or_default()
 }
 
 /// Removes the first library from `LD_PRELOAD`, if its path ends with `suffix`.

@@ -8,7 +8,7 @@ use core::mem::{MaybeUninit, offset_of};
 
 use crate::libc::{self, RTLD_DEFAULT};
 use crate::server::{self, Opaque};
-use crate::{Global, guard};
+use crate::{Global, guard, logical};
 
 type StartupHook = extern "C" fn();
 
@@ -36,7 +36,9 @@ extern "C" fn on_startup() {
     if let Some(next) = NEXT_STARTUP_HOOK.get() {
         next();
     }
-    guard::activate(None);
+    if let Some(server) = guard::activate(None) {
+        logical::activate(&server);
+    }
 }
 
 /// Runs when a session has loaded this file. The detail tells the audit that other sessions may not have.

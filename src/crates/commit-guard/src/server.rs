@@ -8,8 +8,8 @@ use core::ptr::null;
 use crate::Global;
 use crate::libc::{self, RTLD_DEFAULT};
 
-/// Before you add a version, compare its headers with this file. `src/cli/commit_guard` and the wrapper of
-/// postgres have the same range.
+/// Before you add a version, compare its headers with this file and `logical/server.rs`.
+/// `src/cli/commit_guard` and the wrapper of postgres have the same range.
 const TESTED_VERSIONS: RangeInclusive<c_int> = 14..=19;
 
 /// The values of `XactEvent`.
@@ -23,13 +23,16 @@ pub mod event {
     pub const PRE_PREPARE: c_int = 7;
 }
 
+/// The `GucContext` of a read-only setting.
+pub const PGC_INTERNAL: c_int = 0;
+
 /// The `GucContext` of a setting that only the configuration files can change.
-const PGC_SIGHUP: c_int = 2;
+pub const PGC_SIGHUP: c_int = 2;
 
 /// A pointer to a structure that the guard never reads.
 pub type Opaque = *const c_void;
 
-type XactCallback = extern "C" fn(c_int, Opaque);
+pub type XactCallback = extern "C" fn(c_int, Opaque);
 pub type AnalyzeHook = unsafe extern "C" fn(Opaque, Opaque, Opaque);
 pub type UtilityHook =
     unsafe extern "C" fn(Opaque, Opaque, bool, c_int, Opaque, Opaque, Opaque, Opaque);
@@ -39,12 +42,16 @@ type DefineBool =
 
 /// Returns the server's major version. The settings must be initialized.
 pub fn version() -> Option<c_int> {
+    integer_setting(c"server_version_num").map(|it| it / 10_000)
+}
+
+pub fn integer_setting(name: &CStr) -> Option<c_int> {
     // SAFETY: this is the type of that function since version 9.2. It returns null or a C string.
     unsafe {
         let get: unsafe extern "C" fn(Text, bool, bool) -> Text =
             libc::symbol(RTLD_DEFAULT, c"GetConfigOption")?;
-        let number = get(c"server_version_num".as_ptr(), true, false);
-        (!number.is_null()).then(|| libc::atoi(number) / 10_000)
+        let number = get(name.as_ptr(), true, false);
+        (!number.is_null()).then(|| libc::atoi(number))
     }
 }
 
@@ -56,6 +63,7 @@ pub struct Server {
     /// Returns the time at which the client's current message arrived.
     pub message_time: extern "C" fn() -> i64,
     pub standard_utility: UtilityHook,
+    pub is_subtransaction: extern "C" fn() -> bool,
     process_interrupts: extern "C" fn(),
     register_callback: extern "C" fn(XactCallback, Opaque),
     define_bool: DefineBool,
@@ -78,6 +86,7 @@ impl Server {
                 transaction_id: libc::symbol(RTLD_DEFAULT, c"GetTopTransactionIdIfAny")?,
                 message_time: libc::symbol(RTLD_DEFAULT, c"GetCurrentStatementStartTimestamp")?,
                 standard_utility: libc::symbol(RTLD_DEFAULT, c"standard_ProcessUtility")?,
+                is_subtransaction: libc::symbol(RTLD_DEFAULT, c"IsSubTransaction")?,
                 process_interrupts: libc::symbol(RTLD_DEFAULT, c"ProcessInterrupts")?,
                 register_callback: libc::symbol(RTLD_DEFAULT, c"RegisterXactCallback")?,
                 define_bool: libc::symbol(RTLD_DEFAULT, c"DefineCustomBoolVariable")?,
@@ -96,6 +105,7 @@ impl Server {
     pub fn define_setting(
         &self,
         name: &'static CStr,
+        context: c_int,
         description: &'static CStr,
         detail: Option<&'static CStr>,
         variable: &'static Global<bool>,
@@ -110,7 +120,7 @@ impl Server {
                 detail,
                 value,
                 true,
-                PGC_SIGHUP,
+                context,
                 0,
                 null(),
                 null(),
@@ -119,14 +129,16 @@ impl Server {
         }
     }
 
-    /// Installs the callback and the hooks, and returns the hooks that they must call.
+    pub fn register(&self, callback: XactCallback) {
+        (self.register_callback)(callback, null());
+    }
+
+    /// Installs the hooks, and returns the hooks that they must call.
     pub fn install(
         &self,
-        callback: XactCallback,
         analyze: AnalyzeHook,
         utility: UtilityHook,
     ) -> (Option<AnalyzeHook>, Option<UtilityHook>) {
-        (self.register_callback)(callback, null());
         // SAFETY: both variables are null or a function of that type.
         unsafe {
             (
