@@ -17,6 +17,7 @@ pytestmark = pytest.mark.skipif(
 )
 
 PAGE, DATABASE, PASSWORD = "logical-replication.md", "shop", "only-for-the-subscriber"
+WITHOUT_GUARD = "Making a slot wait without the guard"
 #: Without a primary key, a repeated change becomes a further row.
 TABLE, ROWS = "CREATE TABLE items (id int)", "SELECT count(*), sum(hashint4(id)) FROM items"
 BATCH, BATCH_ROWS = "INSERT INTO items SELECT generate_series(-20000, -1)", "SELECT count(*) FROM items WHERE id < 0"
@@ -139,7 +140,7 @@ def test_subscriber_has_the_databases_rows_after_a_partition_and_switchovers(s, 
         s.await_failover(old, limit_s=60)
         # The connected subscriber does not block the shutdown.
         await_row(s, old, "pg_is_in_recovery() standby WHERE standby")
-        subscriber.await_blocked(new)
+        subscriber.await_equal(new)
     assert s.await_well() is new
     subscriber.await_equal(new)
     assert subscriber.sql(BATCH_ROWS) == "0"
@@ -147,16 +148,18 @@ def test_subscriber_has_the_databases_rows_after_a_partition_and_switchovers(s, 
     subscriber.stop(old)
 
 
-@scenario(**LIGHT, formed=False, cases=rotate(*VERSIONS))
-def test_subscriber_that_does_not_wait_for_the_standby_keeps_lost_rows(s, major):
+@scenario(**LIGHT, formed=False, cases=rotate(*VERSIONS), has_setting=[False, True])
+def test_subscriber_without_the_guard_keeps_lost_rows_unless_its_slot_waits(s, major, has_setting):
     subscriber = subscribe(s, major)
     old = s.await_well()
-    subscriber.book("Continuing without the standby", old).run()
-    await_row(s, old, "pg_settings WHERE name = 'synchronized_standby_slots' AND setting = ''")
+    if has_setting:
+        subscriber.book(WITHOUT_GUARD, old).run()
+    Runbook(s, "clients.md", "Turning the commit guard off").run()
+    await_that(lambda: not s.has_commit_guard(old), 30, "the reload")
     with faults.PARTITIONED(s, old):
         begin_statement(s, old, BATCH)
         new = s.await_failover(old, limit_s=60)
-    assert (subscriber.sql(BATCH_ROWS), s.query(new, BATCH_ROWS, DATABASE)) == ("20000", "0")
+    assert (subscriber.sql(BATCH_ROWS), s.query(new, BATCH_ROWS, DATABASE)) == ("0" if has_setting else "20000", "0")
     subscriber.sql("ALTER SUBSCRIPTION cdc DISABLE")
 
 
@@ -180,13 +183,17 @@ def test_prices_and_exceptions_of_failover_slots(s, major):
     with faults.HOST_STOPPED(s, standby):
         await_that(lambda: standby.name not in s.view(primary), 60, s.describe)
         assert vacuum_keeps_a_dead_row()
-        subscriber.await_blocked(primary)
-        subscriber.book("Continuing without the standby", primary).run()
         subscriber.await_equal(primary)
     s.await_well()
-    book = subscriber.book("Preparing the servers", primary)
-    book.skip(through=2)
+    book = subscriber.book(WITHOUT_GUARD, primary)
     book.run()
+    with faults.HOST_STOPPED(s, standby):
+        await_that(lambda: standby.name not in s.view(primary), 60, s.describe)
+        subscriber.await_blocked(primary)
+    s.await_well()
+    subscriber.await_equal(primary)
+    subscriber.book("Slots that a failover would lose", primary).run()
+    assert primary.ask_rest_api("config")["pg_witness_slots"] == {"disposable": ["cdc"]}
 
     # The slot survives the commands for the standby. A rebuilt standby gets no copy while the consumer is stopped.
     subscriber.stop(primary)
