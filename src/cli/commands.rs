@@ -301,6 +301,13 @@ pub(super) enum Command {
          would prevent a start. See pg-witness help the-wrapper-of-postgres.",
     ]))]
     WrapPostgres(PatroniFile),
+    /// Check whether this server is held after a forced failover.
+    #[command(after_help = paragraphs(&[
+        "The wrappers of postgres and pg_rewind run this command, which asks the DCS with Patroni's login.",
+        "The exit status is 0 if the server is not held, 3 if it is held, and 1 if the DCS does not respond. See \
+         pg-witness help a-held-server.",
+    ]))]
+    CheckHold(PatroniFile),
     /// Print a shell completion script.
     #[command(after_help = paragraphs(&[
         "To enable completion in the current shell:",

@@ -14,6 +14,7 @@ use crate::daemon;
 mod adopt;
 mod appliance;
 pub(crate) mod check_config;
+mod check_hold;
 mod checkpoint;
 mod cluster_key;
 mod commands;
@@ -94,6 +95,7 @@ fn carry_out(command: Command, env: &Env) -> Result<ExitCode, Failure> {
         }
         Command::Migrate(args) => return migrate::main(&args, env),
         Command::Maintain(args) => return maintain::main(&args, env),
+        Command::CheckHold(patroni) => return check_hold::main(&patroni.file),
         Command::Run { config, log_format } => serve(ConfigSource {
             log_format,
             ..config.source()

@@ -57,6 +57,7 @@ pub use document::Document;
 pub use error::{ConfigError, Place, shown};
 pub use http::{HttpConfig, file_token};
 pub use notify::{Channel, HttpFormat, MailRelay, NotifyConfig, NotifyTarget, SHELL};
+pub use patroni::dcs::PatroniDcs;
 pub(crate) use patroni::etcd_leftovers;
 pub use patroni::etcd3_section::Etcd3Section;
 pub use patroni::migration::PatroniFile;

@@ -46,8 +46,8 @@ pub use self::condition::{Condition, ServiceState};
 pub use self::evaluate::evaluate;
 pub use self::facts::{
     ArmingFinding, AuditFinding, Counters, Disk, DiskFault, DownReports, Etcd3Clients, Facts,
-    Findings, LogState, MarkAbsence, MarkRecord, MarkRefusal, Probe, Raft, RaftMember, RaftState,
-    RefusalCause, RevertedWal, RivalGroup, Role, Scope, Seen, Server, StoreCertificates,
+    Findings, Hold, LogState, MarkAbsence, MarkRecord, MarkRefusal, Probe, Raft, RaftMember,
+    RaftState, RefusalCause, RevertedWal, RivalGroup, Role, Scope, Seen, Server, StoreCertificates,
     StoreClient, StoredMark, Symptom, SyncResult, SyncState, WriteChecks, WriteObservation,
 };
 pub(crate) use self::history::primaries;

@@ -10,6 +10,7 @@
 //! | [`stall_failover`] | `stall_timeout` | the primary cannot commit for that time | rewrites `sync`, and writes the standby's name into the leader key | S29 | those of fast failover |
 //! | [`sync_check`] | `probe.sync_check` | Patroni names a first synchronous standby before commits wait for it | refuses that write of `sync` | S30 | `sync-without-proof` |
 //! | [`commit_mark`] | `probe.sync_check` | a server without the latest mark asks to lead | refuses that request, and deletes that server's leader key | S33 | `mark-ignored`, `refusal-forgotten` |
+//! | [`hold`] | `probe.sync_check` | an operator lets a server lead without the mark | keeps the other server from being started or rewound | S34 | `last-copy-rewound` |
 //! | [`old_primary`] | always | a server that may lack commits claims the free leader key, or one that `recover` has not chosen | refuses the key | S27, S28 | `old-primary-retakes-key` |
 //! | [`old_primary::held_key`] | always | Patroni overwrites another server's leader key without a condition | refuses that write | S19 | none |
 //! | [`old_primary::replaced_group`] | always | the Raft group that has replaced ours has another primary | shows a free leader key, and refuses every write | S28 | none |
@@ -24,6 +25,7 @@
 
 pub(crate) mod commit_mark;
 mod fast_failover;
+mod hold;
 mod isolated_primary;
 mod key_transfer;
 pub(crate) mod old_primary;

@@ -48,7 +48,8 @@ impl Interventions {
                 let commands = self
                     .driver
                     .ask(|it| it.unshared_findings(cluster, reactor::wall_seconds()));
-                let this = self.clone();
+                let (this, commands) =
+                    (self.clone(), [self.ended_holds(cluster), commands].concat());
                 sharing.replace(reactor::spawn(async move { this.share(commands).await }));
                 let is_enabled = cluster.postgresql.iter().any(|it| it.fast_failover.enabled);
                 run_while(is_enabled, &mut fast_failover, || {

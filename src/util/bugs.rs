@@ -127,6 +127,8 @@ bugs! {
     MarkIgnored = "mark-ignored",
     /// A server that has lacked the mark may lead as soon as it cannot be tested (S33).
     RefusalForgotten = "refusal-forgotten",
+    /// A forced failover holds no server (S34).
+    LastCopyRewound = "last-copy-rewound",
     /// A member whose disk refuses writes acknowledges the entries in its memory (S31).
     MemoryAcknowledges = "memory-acknowledges",
     /// A witness never becomes a voter, however long it follows its leader.

@@ -31,11 +31,11 @@ FORMS = [
     "new-cluster orders pg1=10.77.0.11 pg2=10.77.0.12 witness=10.77.0.13", "checkpoint missing.yml",
     "env missing.yml", "watch-shutdown missing.yml", "replace-host pg2", "replace-host witness=10.77.0.14",
     "end-readers missing.yml", "install-commit-guard missing.yml", "maintain -c missing.yml",
-    "wrap-postgres missing.yml", "cluster-key create --proxies-ready",
+    "wrap-postgres missing.yml", "cluster-key create --proxies-ready", "check-hold missing.yml",
 ]
 OPTIONS = [
     "--json", "--verbose", "--short", "--watch", "--nagios", "--online", "--back", "--write", "--cluster stereo", "--output json",
-    "--wait 1", "--reboot", "--keep-patroni",
+    "--wait 1", "--reboot", "--keep-patroni", "--unless true",
     "--config witness.yml", "--url http://10.77.0.11:1", "--token-file missing",
     "--password-file missing", *(f"--format {name}" for name in ("text", "json", "charm", "nagios")),
     *(f"--log-format {name}" for name in ("text", "json", "logfmt")),

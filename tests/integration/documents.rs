@@ -120,6 +120,7 @@ const IMPURE: &[&str] = &[
     "src/interventions/commit_mark/gate.rs",
     "src/interventions/commit_mark/marking.rs",
     "src/interventions/fast_failover/task.rs",
+    "src/interventions/hold/task.rs",
     "src/interventions/isolated_primary/task.rs",
     "src/interventions/key_transfer/task.rs",
     "src/interventions/stall_failover/task.rs",

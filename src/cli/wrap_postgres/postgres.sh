@@ -1,6 +1,6 @@
 #!/bin/sh
 # Written by pg-witness wrap-postgres. Starts PostgreSQL, unless this host lacks the address in connect_address or the
-# files of a tablespace. Patroni then tries again. See pg-witness help the-wrapper-of-postgres.
+# files of a tablespace, or is held. Patroni then tries again. See pg-witness help the-wrapper-of-postgres.
 #
 # This script must not need pg-witness, whose package can be downgraded or removed.
 memory_file=/etc/patroni/memory.conf
@@ -52,6 +52,15 @@ require_tablespaces() {
     done
 }
 
+# As a standby, a held server would overwrite the WAL of its commits. A new copy has backup_label, and nothing to keep.
+refuse_if_held() {
+    [ ! -e "$1/backup_label" ] || return 0
+    reason=$(pg-witness check-hold 2>/dev/null)
+    [ $? = 3 ] || return 0
+    printf 'FATAL:  %s\n' "$reason" >&2
+    exit 1
+}
+
 # Loads the commit guard only in a tested version that runs with it. See pg-witness help how-the-commit-guard-is-loaded.
 preload_commit_guard() {
     [ ! -s $commit_guard.conf ] || true > $commit_guard.conf
@@ -93,6 +102,7 @@ done
 # Crash recovery in single-user mode needs the files too.
 [ -z "$data_dir" ] || require_tablespaces "$data_dir"
 ! $is_trial || exit 0
+! $is_start || refuse_if_held "$data_dir"
 
 # Patroni has appended this script's path in bin_name to bin_dir.
 postgres=${0%../../../../../../../../../../etc/patroni/postgres}postgres

@@ -17,6 +17,7 @@ use super::syntax::yaml;
 use super::values::level;
 use super::values::tls::RestApiFiles;
 
+pub(super) mod dcs;
 pub(super) mod directory;
 pub(super) mod etcd3_section;
 pub(crate) mod etcd_leftovers;

@@ -103,12 +103,12 @@ impl PatroniAccess {
     }
 }
 
-fn node<'a>(file: &'a PatroniFile, keys: &[&str]) -> Option<&'a YamlNode> {
+pub(super) fn node<'a>(file: &'a PatroniFile, keys: &[&str]) -> Option<&'a YamlNode> {
     let (section, keys) = keys.split_first()?;
     let section = file.sections().get(&YamlKey::text(section))?;
     keys.iter().try_fold(section, |node, key| node.get(key))
 }
 
-fn text<'a>(file: &'a PatroniFile, keys: &[&str]) -> Option<&'a str> {
+pub(super) fn text<'a>(file: &'a PatroniFile, keys: &[&str]) -> Option<&'a str> {
     node(file, keys)?.as_str()
 }

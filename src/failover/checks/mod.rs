@@ -12,6 +12,7 @@ pub(super) mod checksums;
 pub(super) mod commits;
 pub(super) mod disowned;
 pub(super) mod eligibility;
+pub(super) mod held;
 pub(super) mod liveness;
 pub(super) mod mark;
 pub(super) mod quorum;

@@ -3,7 +3,7 @@
 //! Patroni reports neither a failed rewind nor missing WAL, and many other faults look the same from
 //! outside. One rule therefore covers them all, and the standby's own log decides.
 
-use super::{checksums, disowned, reverted, write_check};
+use super::{checksums, disowned, held, reverted, write_check};
 use crate::config::Commands;
 use crate::failover::{Diagnosis, Level, Note, Remedy, Scope, Server, Symptom, Topic, Verdict};
 use crate::util::format::{capital, ms, seconds};
@@ -36,7 +36,8 @@ pub fn obstacle(scope: &Scope, server: &Server) -> Option<Diagnosis> {
 /// Returns the only remedy that discards a standby's data, which begins with `advice`. Where that could
 /// destroy something, the remedy says so, and has no command. There is none if another check explains why.
 pub fn new_copy(scope: &Scope, server: &Server, advice: &str) -> Option<Remedy> {
-    if disowned::is_suspected(scope, server) || reverted::may_have_only_copy(scope, server) {
+    let has_only_copy = held::is_held(scope, server) || reverted::may_have_only_copy(scope, server);
+    if disowned::is_suspected(scope, server) || has_only_copy {
         return None;
     }
     let (name, primary) = (&server.name, scope.primary_member()?);

@@ -1,7 +1,7 @@
 //! Runs the checks that concern a single standby, and decides which standbys are ready.
 
 use crate::failover::checks::{
-    CheckFinding, commits, eligibility, liveness, rejoining, replication, write_check,
+    CheckFinding, commits, eligibility, held, liveness, rejoining, replication, write_check,
 };
 use crate::failover::standbys::{Candidacy, Standby, Standbys};
 use crate::failover::{CheckName, CheckState, Diagnosis, Raft, Scope, Server};
@@ -45,13 +45,17 @@ pub(super) fn consider(raft: &Raft, scope: &Scope) -> Vec<Candidacy> {
 
 /// Returns the fault to report for a standby whose checks have found `checked`. The first that applies wins:
 ///
-/// 1. A fault of its disk, which is repaired before a new copy is made.
-/// 2. A `ttl` without streaming, for which its own log has the cause.
-/// 3. The first check that has not passed, in the order of [`consider`].
+/// 1. A hold, which keeps the server from starting.
+/// 2. A fault of its disk, which is repaired before a new copy is made.
+/// 3. A `ttl` without streaming, for which its own log has the cause.
+/// 4. The first check that has not passed, in the order of [`consider`].
 ///
 /// Before any fault of a standby come those of this host and of the Raft group (`evaluate::of_group`), a
 /// second primary or none (`takeover::unsettled`), and an outage of the primary (`primary_fault`).
 fn cause(scope: &Scope, server: &Server, checked: Diagnosis) -> Diagnosis {
+    if let Some(hold) = held::obstacle(scope, server) {
+        return hold;
+    }
     let disk = write_check::disk_diagnosis(scope, server).filter(|_| !server.stale);
     match (disk, rejoining::obstacle(scope, server)) {
         // The write check repeats an error of the disk until PostgreSQL runs again.

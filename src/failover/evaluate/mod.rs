@@ -18,7 +18,7 @@ mod writes;
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use super::checks::{quorum, rejoining, reverted, sync_check, write_check};
+use super::checks::{held, quorum, rejoining, reverted, sync_check, write_check};
 use super::notes::{cluster as notes, tuning, zones};
 use super::standbys::Standbys;
 use super::{
@@ -148,6 +148,7 @@ fn all_notes(facts: &Facts, postgresql: &[ScopeAssessment], verdict: &Verdict) -
         notes.extend(tuning::small_buffers(facts, &assessed.scope));
         notes.extend(zones::note(&assessed.scope, &facts.member_zones));
         notes.extend(rejoining::notes(&assessed.scope, &assessed.failover));
+        notes.extend(held::notes(&assessed.scope));
         notes.extend(assessed.protections.notes());
         notes.extend(assessed.failover.last_resort.clone().map(|it| {
             let note = Note::new(

@@ -3,6 +3,7 @@
 mod certificates;
 mod disk;
 mod findings;
+mod hold;
 mod links;
 mod mark;
 mod probe;
@@ -18,6 +19,7 @@ use std::collections::BTreeMap;
 pub use self::certificates::{StoreCertificates, StoreClient};
 pub use self::disk::DiskFault;
 pub use self::findings::{ArmingFinding, AuditFinding, Findings, Symptom};
+pub use self::hold::Hold;
 pub(super) use self::links::Failed;
 pub use self::mark::{MarkAbsence, MarkRecord, MarkRefusal, StoredMark};
 pub use self::probe::Probe;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{AuditFinding, Findings, MarkRecord, Role, Seen, Server, SyncResult, SyncState};
+use super::{AuditFinding, Findings, Hold, MarkRecord, Role, Seen, Server, SyncResult, SyncState};
 use crate::failover::arming::KeyVersions;
 use crate::failover::{Failover, Patronictl};
 use crate::patroni::settings::{PostgresSettings, SynchronousCommit};
@@ -26,6 +26,8 @@ pub struct Scope {
     pub sync_check: Option<SyncResult>,
     /// The mark, and the servers that were refused for lack of it.
     pub mark: MarkRecord,
+    /// The servers that keep their data after a forced failover.
+    pub holds: Vec<(Name, Hold)>,
     /// The findings of this member's audit.
     pub audit: Vec<AuditFinding>,
     /// The findings of the other members that are reachable, by their Raft addresses.

@@ -70,6 +70,8 @@ codes! {
         CannotRejoin = "cannot-rejoin",
         /// The last primary is absent, and a forced failover would lose its latest commits.
         ForcedFailover = "forced-failover",
+        /// A server may have the only copy of commits that a forced failover has left behind.
+        ServerHeld = "server-held",
         /// The holder of the leader key accepts no connections.
         KeyHolderUnreachable = "key-holder-unreachable",
         /// A server without the leader key may be a primary.

@@ -79,6 +79,7 @@ impl Interventions {
                     .await?;
             }
             Decision::Abandon => {
+                self.hold_others(path, server, possession).await?;
                 let abandon = |mut record: MarkRecord| {
                     record.mark.as_mut()?.is_abandoned = true;
                     Some(record)

@@ -96,7 +96,7 @@ pub(super) fn is_chosen(store: &Store, path: &str, server: &str) -> bool {
 }
 
 /// Returns the dynamic configuration as `server` applies it.
-fn config(store: &Store, path: &str, server: &str) -> Config {
+pub(super) fn config(store: &Store, path: &str, server: &str) -> Config {
     let release = || member_key(store, path, server).release();
     Config::read(store.value(&Key::Config.at(path)), Duration::ZERO, release)
 }

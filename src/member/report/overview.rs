@@ -9,9 +9,9 @@ use pysyncobj::utility::NodeState;
 use super::{release_records, shared_findings, sync_results};
 use crate::failover::arming::{KeyVersions, ReleasePlan};
 use crate::failover::{
-    Assessment, Concern, ConfigurationFindings, Counters, Disk, DiskFault, Facts, Level, LogState,
-    MarkRecord, Note, Outlook, Probe, Raft, RaftMember, RaftState, Reason, Scope, VoteState,
-    evaluate,
+    Assessment, Concern, ConfigurationFindings, Counters, Disk, DiskFault, Facts, Hold, Level,
+    LogState, MarkRecord, Note, Outlook, Probe, Raft, RaftMember, RaftState, Reason, Scope,
+    VoteState, evaluate,
 };
 use crate::kv::Record;
 use crate::member::Member;
@@ -385,6 +385,7 @@ impl Member {
             let (path, ttl) = (scope.path.raw(), scope.config.ttl());
             scope.sync_check = sync_results::conclusion(&local.store, path);
             scope.mark = MarkRecord::read(&local.store, path);
+            scope.holds = Hold::read_all(&local.store, path);
             scope.shared = shared_findings::read(&local.store, path, &observers);
             let too_soon = local.server_expiries.too_soon(path, ttl, now);
             scope.expires_too_soon = too_soon.map(Name::from);

@@ -34,8 +34,9 @@ def age_snapshot(s, *nodes):
     s.endure(WINDOW_S)
 
 
-def lose_both_servers(s, *reverted):
+def lose_both_servers(s, *reverted, meanwhile=lambda: None):
     age_snapshot(s, *reverted)
+    meanwhile()
     for node in s.nodes.values():
         node.machine.unplug()
     for node in s.nodes.values():

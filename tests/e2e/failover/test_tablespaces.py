@@ -1,8 +1,10 @@
 """A server that boots without the files of a tablespace."""
 
+from framework import paths
 from framework.patroni.administration import README, await_redundancy, await_status, cut_power, shell, sql, status
 from framework.patroni.advice import install_journalctl
 from framework.patroni.cluster import Cluster, await_that
+from framework.patroni.host import DATA_DIR
 from framework.patroni.node import Node
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
@@ -62,6 +64,24 @@ def test_server_without_its_volume_starts_once_that_is_mounted(s: Cluster) -> No
     shell(old, MOUNT)
     await_redundancy(s)
     assert [sql(it, COUNT) for it in s.nodes.values()] == ["4000"] * 2
+
+
+@scenario(**README)
+def test_rewind_of_a_cleanly_stopped_server_waits_for_its_volume(s: Cluster) -> None:
+    create_tablespace(s)
+    old, new = s.primary(), s.standby()
+    old.crash()
+    s.await_failover(old)
+    old.await_reaping()
+    recovery = f"{paths.POSTGRES_BIN}/postgres --single -D {DATA_DIR} template1"
+    shell(old, f"runuser -u postgres -- {recovery} </dev/null; {UNMOUNT}; install -d -o postgres /srv/fast/stereo")
+    old.start()
+    await_that(lambda: "running pg_rewind from dbname" in old.log.read_text(), 90, s.describe)
+    s.endure(6)
+    assert shell(old, "ls -A /srv/fast/stereo") == ""
+    shell(old, MOUNT)
+    await_redundancy(s)
+    assert "pg_rewind exit code=0" in old.log.read_text() and sql(old, COUNT) == sql(new, COUNT) == "5000"
 
 
 @scenario(**README)

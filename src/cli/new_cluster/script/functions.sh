@@ -251,11 +251,14 @@ unpack() {
 copy_wrapper() {
     cat <<EOF
 #!/bin/sh
-# Lets $1 survive a network outage. See pg-witness help dead-connections.
 case \$0 in
     *$wrappers/$1) bin=\${0%$wrappers/$1} ;;
     *) eval "\$(pg-witness env)" && bin=\$PGBIN/ ;;
 esac
+
+$("before_$1")
+
+# These settings let $1 survive a network outage. See pg-witness help dead-connections.
 export PGOPTIONS="\$PGOPTIONS -c wal_sender_timeout=7min -c tcp_keepalives_interval=10 -c tcp_keepalives_count=42 -c tcp_user_timeout=0"
 PGSERVICEFILE=/etc/patroni/$1 PGSERVICE=copy exec "\${bin}$1" "\$@"
 
@@ -264,6 +267,49 @@ PGSERVICEFILE=/etc/patroni/$1 PGSERVICE=copy exec "\${bin}$1" "\$@"
 keepalives_idle=10
 keepalives_interval=10
 keepalives_count=42
+EOF
+    [ "$1" != pg_basebackup ] || printf '%s\n' '' '[slot]' replication=true
+}
+
+before_pg_basebackup() {
+    cat <<'EOF'
+# If the source has no free replication slot, its wal_keep_size must protect the WAL of the copy.
+source=''
+for option; do
+    case $option in
+        --dbname=*) source=${option#*=} ;;
+        --slot* | --no-slot | -S*) source='' && break ;;
+    esac
+done
+[ -z "$source" ] || PGSERVICEFILE=/etc/patroni/pg_basebackup PGSERVICE=slot "${bin}psql" -Xqw -v ON_ERROR_STOP=1 -d "$source" \
+    -c "CREATE_REPLICATION_SLOT pgwitness_trial_$$ TEMPORARY PHYSICAL" -c "DROP_REPLICATION_SLOT pgwitness_trial_$$" >/dev/null ||
+    set -- "$@" --no-slot
+EOF
+}
+
+before_pg_rewind() {
+    cat <<'EOF'
+# Prints the reason why the data directory $1 must not be rewound now, if there is one.
+obstacle() {
+    [ -d "$1/pg_wal/archive_status" ] || echo 'this host lacks the files of pg_wal'
+    [ ! -x /etc/patroni/postgres ] || /etc/patroni/postgres --trial -D "$1" </dev/null |
+        sed 's/.*/this host lacks the files of &; see pg-witness help a-missing-tablespace/'
+    reason=$(pg-witness check-hold 2>&1)
+    # Without pg-witness, or with a version that lacks the command, no server is held.
+    case $? in 0 | 2 | 127) ;; *) echo "${reason:-pg-witness check-hold has failed}" ;; esac
+}
+
+# Patroni can delete the data directory after a failed rewind, so this script waits instead. Patroni shows its output only
+# afterwards, so the reason goes to the journal.
+previous=''
+for option; do
+    while [ "$previous" = -D ] && reasons=$(obstacle "$option") && [ -n "$reasons" ]; do
+        [ "$reasons" = "${logged:-}" ] || logger -t patroni -- "ERROR: the rewind waits: $reasons" 2>/dev/null
+        logged=$reasons
+        sleep 2
+    done
+    previous=$option
+done
 EOF
 }
 
