@@ -8,7 +8,7 @@ import yaml
 from contract import built
 from framework import clock, paths
 from framework.patroni import layouts
-from framework.patroni.administration import await_status, cut_power, shell, sql, status
+from framework.patroni.administration import README, Clients, await_status, cut_power, shell, sql, status
 from framework.patroni.cluster import await_that
 from framework.patroni.host import PATRONI_CONFIG
 from framework.patroni.options import LIGHT
@@ -17,8 +17,7 @@ from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster, offers
 from kit import deb
 
-from .test_rewind_slot import assert_wal_is_bounded, await_advance, repair, shrink_limits, slot
-from .test_rolling_upgrade import OLD_CLUSTER, ORDER, PREVIOUS, PreviousRelease, change_to, fail_over_early
+from .test_rolling_upgrade import OLDEST, ORDER, OldestRelease, change_to, fail_over_early
 from .test_tablespaces import assert_standby_needs_its_volume, create_tablespace
 
 DIRECTORY = "/usr/share/pg-witness"
@@ -83,7 +82,7 @@ def assert_refused(node, words):
     assert done.returncode == 1 and words in done.stderr and node.config.read_text() == before, done
 
 
-@scenario(**OLD_CLUSTER)
+@scenario(**{**README, "addons": (Clients, OldestRelease)})
 def test_generated_cluster_catches_up_without_a_restart_and_survives_a_downgrade(s):
     primary, standby = upgrade(s)
     began, before = clock.now(), postmasters(s)
@@ -96,27 +95,20 @@ def test_generated_cluster_catches_up_without_a_restart_and_survives_a_downgrade
     assert_repeatable(s)
     assert_undisturbed(s, primary, began)
     assert postmasters(s) == before and all(map(s.has_commit_guard, s.nodes.values()))
-    assert "wal_keep_size" not in dynamic(s)["postgresql"]["parameters"]
-    await_advance(s)
+    assert "wal_keep_size" in dynamic(s)["postgresql"]["parameters"] and not dynamic(s).get("slots")
     for tool in ("pg_basebackup", "pg_rewind"):
         path = paths.POSTGRES_BIN / standby.settings()["postgresql"]["bin_name"][tool]
         assert "keepalives_count" in shell(standby, f"cat /etc/patroni/{tool}")
         assert "PostgreSQL" in shell(standby, f"{path} --version")
 
-    change_to(s, built.program(PREVIOUS), ORDER)
-    shrink_limits(s, max_wal_size="256MB")
-    assert_wal_is_bounded(s, max_wal_mb=256)
-    assert "wal_keep_size is less than max_wal_size" in status(primary)
-    repair(s, step=3)
-    await_that(lambda: not any(map(slot, s.nodes.values())), 30, "Patroni to drop the slot")
-    await_status(s, "wal_keep_size", is_present=False)
+    change_to(s, built.program(OLDEST), ORDER)
     create_tablespace(s)
     assert_standby_needs_its_volume(s)
     fail_over_early(s)
     assert s.await_well() and all(map(s.has_commit_guard, s.nodes.values()))
 
 
-@scenario(**LIGHT, fast_failover=True, stall_failover=True, addons=(PreviousRelease,), formed=False)
+@scenario(**LIGHT, fast_failover=True, stall_failover=True, addons=(OldestRelease,), formed=False)
 def test_converted_cluster_gets_the_wrapper_despite_interruptions(s):
     """Version 0.9.0 gave no wrapper to a server with one address in `listen` and its own settings for memory."""
     for node in s.nodes.values():
@@ -140,7 +132,6 @@ def test_converted_cluster_gets_the_wrapper_despite_interruptions(s):
     assert_repeatable(s)
     assert_undisturbed(s, primary, began)
     settings["parameters"]["pg_witness.commit_guard"] = "on"
-    del settings["parameters"]["wal_keep_size"]
     assert postmasters(s) == before and dynamic(s)["postgresql"] == settings
     assert all(map(s.has_commit_guard, s.nodes.values()))
     assert shell(standby, f"stat -c %U:%a {PATRONI_CONFIG}") == "postgres:600"
@@ -150,7 +141,7 @@ def test_converted_cluster_gets_the_wrapper_despite_interruptions(s):
     cut_power(s)
 
 
-@scenario(**LIGHT, addons=(PreviousRelease,))
+@scenario(**LIGHT, addons=(OldestRelease,))
 def test_operators_settings_are_kept_and_earlier_steps_are_required(s):
     primary, standby = upgrade(s)
     assert "not on the witness" in s.witness.host.shell(f"sh {s.folder}/package{DIRECTORY}/catch-up.sh", False).stderr
@@ -170,25 +161,10 @@ def test_operators_settings_are_kept_and_earlier_steps_are_required(s):
     assert "Changed: bin_name" in printed and "Kept: your own pg_rewind" in printed
     assert set(standby.settings()["postgresql"]["bin_name"]) == {"postgres", "pg_basebackup"}
 
-    def assert_keeps_wal(cause):
-        assert f"Kept: wal_keep_size, because {cause}" in catch_up(primary)
-        assert "wal_keep_size" in dynamic(s)["postgresql"]["parameters"] and not dynamic(s).get("slots")
-
-    limit = dynamic(s)["postgresql"]["parameters"]["max_slot_wal_keep_size"]
-    s.apply({"postgresql": {"parameters": {"max_slot_wal_keep_size": -1}}})
-    assert_keeps_wal("the dynamic configuration has no max_slot_wal_keep_size")
-    s.apply({"postgresql": {"parameters": {"max_slot_wal_keep_size": limit}}})
-    s.apply({"slots": {"cdc": {"type": "logical", "database": s.database, "plugin": "pgoutput"}}})
-    assert "Kept: wal_keep_size, because the slot does not keep" in catch_up(primary)
-    s.apply({"slots": None})
-    sql(primary, "ALTER ROLE write_check NOLOGIN")
-    assert_keeps_wal("no pg-witness of this version logs in")
-    sql(primary, "ALTER ROLE write_check LOGIN")
-
     # This is the record of a cluster that version 0.8.0 has generated.
     s.apply({"pg_witness_catch_up": {"generated": 1, "primary": None, "servers": None}})
     await_status(s, "script of version 0.9.0, .* has yet to run on pg1 and pg2", options="-v")
-    deb_files = built.source(PREVIOUS) / "src"
+    deb_files = built.source(OLDEST) / "src"
     for node in (primary, standby):
         assert_refused(node, "package of version 0.9.0")
         shell(

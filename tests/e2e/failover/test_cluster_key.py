@@ -17,7 +17,7 @@ from framework.patroni.scenario import scenario
 
 from .test_catch_up import upgrade
 from .test_replicas import Replica
-from .test_rolling_upgrade import PreviousRelease
+from .test_rolling_upgrade import OldestRelease
 from .test_securing import (
     FINISHED,
     INSTALL,
@@ -169,7 +169,7 @@ def test_secured_cluster_replaces_a_stolen_server_and_its_key(s):
         (s.generated / f"pg1/cluster.{kind}").write_text(stolen.host.path(f"/etc/patroni/cluster.{kind}").read_text())
     stolen.crash()
     # The successor gets this version's binary.
-    s.addons.remove(s.addon(PreviousRelease))
+    s.addons.remove(s.addon(OldestRelease))
     new, directory = replacement.replace(s, stolen, is_moved=False)
     replacement.change_password(s, directory)
     replacement.assert_only_the_new_password_works(s, directory)

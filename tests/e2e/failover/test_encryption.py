@@ -78,7 +78,7 @@ class Released(Addon):
     """The files of 0.9.0."""
 
     def adjust_command(self, command):
-        command[0] = str(built.program(releases.LATEST))
+        command[0] = str(built.program(releases.OLDEST_UPGRADABLE))
 
 
 @scenario(

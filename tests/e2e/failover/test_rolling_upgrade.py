@@ -10,7 +10,7 @@ from framework.patroni.cluster import await_that
 from framework.patroni.options import Addon
 from framework.patroni.scenario import ANY_ROLE, scenario
 
-PREVIOUS = releases.LATEST
+PREVIOUS, OLDEST = releases.LATEST, releases.OLDEST_UPGRADABLE
 #: The order of upgrading.md.
 ORDER = ("witness", "standby", "primary")
 
@@ -32,6 +32,14 @@ class PreviousRelease(Addon):
 
     def prepare_host(self, member):
         install(member, self.binary)
+
+
+class OldestRelease(PreviousRelease):
+    """The oldest release from which a cluster can be upgraded takes the place of the previous one."""
+
+    @property
+    def binary(self):
+        return built.program(OLDEST)
 
 
 OLD_CLUSTER = {**README, "addons": (Clients, PreviousRelease)}

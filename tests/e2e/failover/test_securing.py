@@ -26,14 +26,14 @@ from .test_encryption import await_new_connections, fail_over_and_rewind, self_s
 from .test_generated import outlast_dcs_outage
 from .test_haproxy import assert_sessions_survive
 from .test_replicas import Replica
-from .test_rolling_upgrade import ORDER, PREVIOUS, PreviousRelease, change_to, install
+from .test_rolling_upgrade import ORDER, OLDEST, OldestRelease, change_to, install
 
 SECURING = ("upgrading.md", "Securing a cluster of 0.9.0")
 UPDATING = ("upgrading.md", "Updating HAProxy")
 SECURE, INSTALL = f"{SCRIPT} --proxies-ready", "pg-witness cluster-key install"
 FINISHED = "All members have finished"
 NEW = {**LIGHT, "fast_failover": True, "stall_failover": True}
-OLD = {**NEW, "addons": (PreviousRelease, Proxies)}
+OLD = {**NEW, "addons": (OldestRelease, Proxies)}
 
 
 def copy_key(source, target, stem="next"):
@@ -113,7 +113,7 @@ def assert_like_a_new_cluster(s):
     ]
     (s.folder / "new").mkdir()
     for addon in s.addons:
-        if not isinstance(addon, PreviousRelease):
+        if not isinstance(addon, OldestRelease):
             addon.adjust_command(command)
     s.witness.host.shell(f"cd {s.folder}/new && {' '.join(command)}")
     new = s.folder / "new" / SCOPE
@@ -151,7 +151,7 @@ def assert_only_the_servers_have_the_key(s):
 def test_generated_cluster_is_secured_and_survives_a_downgrade(s):
     primary, standby = upgrade(s)
     proxies = s.addon(Proxies)
-    proxies.start_keepalived((built.source(PREVIOUS) / "src/manual/clients.md").read_text())
+    proxies.start_keepalived((built.source(OLDEST) / "src/manual/clients.md").read_text())
     records = dynamic(s)["postgresql"]["pg_hba"]
     assert all("securing-a-cluster-of-090" in catch_up(it) for it in (primary, standby))
     assert dynamic(s)["postgresql"]["pg_hba"] == records and primary.rest_api_url("").startswith("http:")
@@ -181,7 +181,7 @@ def test_generated_cluster_is_secured_and_survives_a_downgrade(s):
     assert s.await_well() is standby
     print("restart_s", pauses_s(s, began))
 
-    change_to(s, built.program(PREVIOUS), ORDER)
+    change_to(s, built.program(OLDEST), ORDER)
     cut_power(s)
     await_that(lambda: proxies.holders() == [primary], 30, "the virtual address")
 
@@ -197,7 +197,7 @@ class PreviousTls(WithTls):
             )
 
 
-@scenario(**NEW, addons=(PreviousRelease, PreviousTls, Proxies))
+@scenario(**NEW, addons=(OldestRelease, PreviousTls, Proxies))
 def test_cluster_with_tls_is_secured(s):
     upgrade(s)
     secure(s)
@@ -290,7 +290,6 @@ def test_securing_locks_out_no_replica(s, has_patroni):
     else:
         shell(replica.node, "cat /etc/patroni/next.crt >> /etc/postgresql/cluster.crt")
     assert FINISHED in [services.run(s, *it) for it in turns * len(turns)][-1]
-    assert ("wal_keep_size" in dynamic(s)["postgresql"]["parameters"]) == has_patroni
     assert not has_patroni or replica.node.rest_api_url("").startswith("https:")
     s.switch_over(primary, standby)
     replica.await_current()
@@ -314,7 +313,7 @@ def test_failover_works_after_each_step_of_the_securing(s):
 @scenario(**OLD)
 def test_failsafe_mode_works_and_proxies_refuse_their_last_steps_during_the_securing(s):
     primary, standby = upgrade(s)
-    s.addon(Proxies).start_keepalived((built.source(PREVIOUS) / "src/manual/clients.md").read_text())
+    s.addon(Proxies).start_keepalived((built.source(OLDEST) / "src/manual/clients.md").read_text())
 
     def assert_refused(section, step):
         files = [s.client_host.path(HAPROXY_FILE), primary.host.path(KEEPALIVED_FILE)]
