@@ -53,10 +53,15 @@ require_tablespaces() {
 }
 
 # As a standby, a held server would overwrite the WAL of its commits. A new copy has backup_label, and nothing to keep.
+# The file pg_witness.held decides while the DCS does not respond, so that only a held server needs the DCS to start.
 refuse_if_held() {
     [ ! -e "$1/backup_label" ] || return 0
-    reason=$(pg-witness check-hold 2>/dev/null)
-    [ $? = 3 ] || return 0
+    reason=$(pg-witness check-hold 2>&1)
+    case $? in
+        3) true > "$1/pg_witness.held" ;;
+        0 | 2 | 127) rm -f "$1/pg_witness.held"; return 0 ;;
+        *) [ -e "$1/pg_witness.held" ] || return 0 ;;
+    esac
     printf 'FATAL:  %s\n' "$reason" >&2
     exit 1
 }

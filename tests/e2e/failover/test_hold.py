@@ -18,6 +18,17 @@ def commit_only_copy(s, primary):
     s.endure(WINDOW_S)
 
 
+def force(s, node):
+    """Patroni refuses the command until the node has reported, and can return before the promotion."""
+    advice.await_role(s, node, "standby")
+
+    def is_promoted():
+        node.host.shell(f"patronictl failover --force --candidate {node}", check=False)
+        return s.primary() is node
+
+    await_that(is_promoted, 90, s.describe, every_s=2)
+
+
 def force_outdated_standby(s):
     primary, standby = s.primary(), s.standby()
     standby.crash()
@@ -25,10 +36,7 @@ def force_outdated_standby(s):
     commit_only_copy(s, primary)
     primary.crash()
     standby.start()
-    advice.await_role(s, standby, "standby")
-    command = f"patronictl failover --force --candidate {standby} | grep Success"
-    await_that(lambda: not standby.host.shell(command, check=False).returncode, 90, s.describe, every_s=2)
-    advice.await_role(s, standby, "primary")
+    force(s, standby)
     return primary
 
 
@@ -94,10 +102,7 @@ def test_operator_can_return_to_the_held_server(s):
     held.host.shell(f"pg-witness dcs delete hold-{held}")
     held.patroni.stop()
     held.patroni.start()
-    advice.await_role(s, held, "standby")
-    command = f"patronictl failover --force --candidate {held} | grep Success"
-    await_that(lambda: not held.host.shell(command, check=False).returncode, 90, s.describe, every_s=2)
-    advice.await_role(s, held, "primary")
+    force(s, held)
     assert s.query(held, "TABLE precious") == ONLY_COPY
     s.application.await_writes(5)
     accept_loss(s)
