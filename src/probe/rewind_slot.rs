@@ -1,4 +1,5 @@
-//! Advances the replication slot that keeps the WAL for `pg_rewind`.
+//! Advances the replication slot in which a cluster of version 0.10.0 keeps the WAL for `pg_rewind`. Unless it
+//! advances, that slot retains WAL up to `max_slot_wal_keep_size`. Other clusters use `wal_keep_size`.
 //!
 //! A rewind needs the WAL since the last checkpoint that both servers have, and copies all WAL of its source.
 //! Patroni creates the slot, and keeps its copy on the standby in step. A function of `privileges.sql` decides
@@ -24,7 +25,6 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// The pause after a session has ended, or could not be opened.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// The catch-up script looks for this statement in `pg_stat_activity`.
 const ADVANCE: &str = "SELECT pgwitness.advance_rewind_slot()";
 
 /// Advances the slot on `host` until a statement fails. The session stays open, so that applications

@@ -9,7 +9,7 @@ use super::text::only_if;
 use super::tls::{CLUSTER, Identity, PATRONI_DIRECTORY};
 use super::verification::Verification;
 use crate::config::Etcd3Section;
-use crate::patroni::settings::{IDENT_MAP, REWIND_SLOT, catch_up, pre_promote};
+use crate::patroni::settings::{IDENT_MAP, catch_up, pre_promote};
 use crate::probe::privileges_sql;
 
 /// The user name for Patroni's REST API.
@@ -26,6 +26,12 @@ const RESERVED_SLOTS: &str = "
         # Only pg_rewind and the checks can use the last 15. See pg-witness help exhausted-connections.
         max_connections: 115
         reserved_connections: 15";
+
+/// Patroni's defaults of 10 would let consumers lock the standby out. A table sync takes a further slot and sender.
+const REPLICATION_LIMITS: &str = "
+        # Room for ten consumers, besides the standby and a new copy of the database.
+        max_replication_slots: 20
+        max_wal_senders: 20";
 
 /// The first version of PostgreSQL whose default of locks is not the one that Patroni passes.
 const DOUBLED_LOCKS_VERSION: u8 = 19;
@@ -166,16 +172,17 @@ fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
         initdb = only_if(existing.is_none(), &initdb),
         failover_options = failover_options(cluster),
         ignored_slots = only_if(existing.is_some(), IGNORED_SLOTS),
-        rewind_slot = REWIND_SLOT,
         slots = existing.map(ExistingServer::slots_yaml).unwrap_or_default(),
         catch_up_section = catch_up::SECTION,
         revision = catch_up::REVISION,
         pre_promote = pre_promote::generated(),
+        wal_keep_size = existing.map_or("1GB".into(), |it| format!("{}MB", it.wal_keep_mb())),
         slot_limit = slot_limit_mb.map_or("4GB".into(), |it| format!("{it}MB")),
         login_timeout = only_if(cluster.stall_failover, LOGIN_TIMEOUT),
         carried_over = match existing {
             Some(server) => server.parameters_yaml(),
             None => [
+                REPLICATION_LIMITS,
                 only_if(reserves_slots, RESERVED_SLOTS),
                 only_if(cluster.postgresql >= DOUBLED_LOCKS_VERSION, DOUBLED_LOCKS),
             ]

@@ -139,31 +139,15 @@ fn logical_slots(scope: &Scope) -> Option<Note> {
     })
 }
 
-/// With the slot for `pg_rewind`, the limit of all slots takes the place of `wal_keep_size`, except in two cases:
-///
-/// * The slot does not wait for a third member, and Patroni omits it on a read replica.
-/// * A rewound server removes the WAL of a lagging consumer before Patroni has copied the logical slot.
+/// A slot cannot take the place of this setting. A rewound server removes the WAL of a lagging consumer before
+/// Patroni has copied the logical slot, and the standby's copy of a slot is one checkpoint behind.
 fn wal_keep_size(scope: &Scope) -> Option<Note> {
-    let (settings, recovery) = (&scope.settings, scope.config.recovery);
-    let needed_mb = settings.rewind_wal_mb();
-    if !recovery.uses_rewind || settings.wal_keep_mb >= needed_mb {
+    let needed_mb = scope.settings.rewind_wal_mb();
+    if !scope.config.recovery.uses_rewind || scope.settings.wal_keep_mb >= needed_mb {
         return None;
     }
-    let is_pair = scope.members.iter().filter(|it| !it.gone).count() <= 2;
-    let does_slot_suffice = recovery.has_rewind_slot && is_pair && !recovery.has_logical_slots;
-    let (name, advised_mb) = if does_slot_suffice {
-        settings.slot_limit_mb.filter(|it| *it < needed_mb)?;
-        ("max_slot_wal_keep_size", needed_mb.saturating_mul(2))
-    } else {
-        ("wal_keep_size", needed_mb)
-    };
-    let risk = match (recovery.has_rewind_slot, recovery.has_logical_slots) {
-        (true, true) => "A rewound server may lack the WAL that a logical slot needs",
-        (true, false) if !is_pair => "A third member may lack the WAL that pg_rewind needs",
-        _ => "A former primary may lack the WAL that pg_rewind needs",
-    };
-    let text = format!("{risk}, because {name} is less than max_wal_size.");
-    let action = scope.patronictl().keep_wal(name, advised_mb);
+    let text = "A former primary may lack the WAL that pg_rewind needs, because wal_keep_size is less than max_wal_size.";
+    let action = scope.patronictl().keep_wal(needed_mb);
     let remedy = Remedy::running("Run on a server", action);
     Some(note(Topic::WalKeepSize, text, remedy))
 }

@@ -192,11 +192,11 @@ impl Patronictl<'_> {
         self.edit_config(&[["-s", "member_slots_ttl=7d"]], [helps, costs])
     }
 
-    /// Keeps the WAL that `pg_rewind` reads, by raising the setting `name`.
-    pub fn keep_wal(self, name: &str, megabytes: i32) -> RemedyAction {
+    /// Keeps the WAL that `pg_rewind` reads.
+    pub fn keep_wal(self, megabytes: i32) -> RemedyAction {
         let helps = "A former primary must rejoin without a new base backup.";
         let costs = "Each server can keep that much WAL on its disk.";
-        let setting = format!("{name}={megabytes}MB");
+        let setting = format!("wal_keep_size={megabytes}MB");
         self.edit_config(&[["-p", &setting]], [helps, costs])
     }
 

@@ -283,14 +283,10 @@ fn buffers_that_are_far_too_small_are_mentioned_on_their_own_host() {
 
 /// Returns a cluster that has the slot for `pg_rewind`, and whose primary is at 100 GB.
 fn with_rewind_slot(parameters: &str, retained_mb: Option<u64>) -> Case {
-    with_slots("", parameters, retained_mb)
-}
-
-fn with_slots(other_slots: &str, parameters: &str, retained_mb: Option<u64>) -> Case {
     let lsn = 100_u64 << 30;
     let mut case = Case::healthy();
     let config = format!(
-        r#"{{"synchronous_mode": true, "slots": {{"pgwitness_rewind": {{"type": "physical"}}{other_slots}}},
+        r#"{{"synchronous_mode": true, "slots": {{"pgwitness_rewind": {{"type": "physical"}}}},
             "postgresql": {{"use_pg_rewind": true, "parameters": {{{parameters}}}}}}}"#
     );
     case.set("config", &config);
@@ -301,26 +297,11 @@ fn with_slots(other_slots: &str, parameters: &str, retained_mb: Option<u64>) -> 
 }
 
 #[test]
-fn rewind_slot_needs_a_limit_of_max_wal_size_and_no_wal_keep_size() {
-    for (limit, is_noted) in [("8GB", false), ("-1", false), ("7GB", true)] {
-        let parameters = format!(r#""max_wal_size": "8GB", "max_slot_wal_keep_size": "{limit}""#);
-        let found = advice(with_rewind_slot(&parameters, Some(0)));
-        assert_eq!(found.contains("wal-keep-size"), is_noted, "{found}");
-        assert_eq!(found.contains("max_slot_wal_keep_size=16384MB"), is_noted);
-    }
-}
-
-#[test]
-fn third_member_and_logical_slot_need_wal_keep_size_despite_the_rewind_slot() {
-    const LOGICAL: &str = r#", "cdc": {"type": "logical", "database": "a", "plugin": "b"}"#;
+fn rewind_slot_does_not_replace_wal_keep_size() {
     for (kept, is_noted) in [("128MB", true), ("8GB", false)] {
         let parameters = format!(r#""max_wal_size": "8GB", "wal_keep_size": "{kept}""#);
-        let mut with_replica = with_rewind_slot(&parameters, Some(0));
-        with_replica.set("members/c", replica(r#", "tags": {"nofailover": true}"#));
-        for case in [with_replica, with_slots(LOGICAL, &parameters, Some(0))] {
-            let found = advice(case);
-            assert_eq!(found.contains("wal_keep_size=8192MB"), is_noted, "{found}");
-        }
+        let found = advice(with_rewind_slot(&parameters, Some(0)));
+        assert_eq!(found.contains("wal_keep_size=8192MB"), is_noted, "{found}");
     }
 }
 

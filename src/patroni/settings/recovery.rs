@@ -4,7 +4,7 @@ use super::LocalLogin;
 use super::values::truth;
 use crate::util::json::Object;
 
-/// The permanent physical slot that keeps the WAL for `pg_rewind`.
+/// The permanent physical slot in which a cluster that version 0.10.0 has generated keeps the WAL for `pg_rewind`.
 pub const REWIND_SLOT: &str = "pgwitness_rewind";
 
 /// The settings, with Patroni's defaults for those that are absent.

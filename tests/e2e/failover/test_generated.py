@@ -138,8 +138,6 @@ def test_credentials_survive_restarts(s: Cluster) -> None:
         await_that(node.votes, 60, f"{node} to vote")
     await_yes(s)
     s.await_unchanged(old)
-    s.configure({"slots": None})
-    follow_advice(s, "wal_keep_size=1024MB")
     outlast_dcs_outage(s, old)
     await_yes(s)
     s.patronictl("switchover", "--force", "--candidate", new.name)

@@ -1,7 +1,7 @@
 """When a logical slot that Patroni has copied to the standby keeps its unconsumed changes, and when it skips them."""
 
 from framework import paths
-from framework.patroni.administration import README, await_redundancy, await_status, cut_power
+from framework.patroni.administration import README, await_redundancy, cut_power
 from framework.patroni.cluster import Cluster, await_that
 from framework.patroni.node import Node
 from framework.patroni.options import NEWEST, OLDEST
@@ -9,8 +9,7 @@ from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster
 from framework.process import Process
 
-from .test_generated import follow_advice
-from .test_rewind_slot import MUCH_MB, await_advance, write_wal
+from .test_rewind_slot import MUCH_MB, write_wal
 
 
 def restart_lsn(s: Cluster, node: Node) -> int:
@@ -93,14 +92,14 @@ def test_lagging_consumer_keeps_its_changes_on_a_rewound_server(s: Cluster) -> N
     old, new = s.await_well(), s.standby()
     s.configure({"slots": {"cdc": {"type": "logical", "database": s.database, "plugin": "test_decoding"}}})
     copied = await_that(lambda: restart_lsn(s, new), 120, s.describe, every_s=0.5)
-    follow_advice(s, "wal_keep_size=1024MB")
-    await_status(s, "wal_keep_size is less", is_present=False)
     await_redundancy(s)
     consume_until_advanced(s, old, new, copied)
     s.query(old, "CHECKPOINT")
     s.query(old, "SELECT pg_logical_emit_message(true, '', 'unconsumed')")
     write_wal(old, MUCH_MB)
-    await_advance(s)
+    for _ in range(2):
+        s.query(old, "CHECKPOINT")
+        s.endure(3 * s.timing["loop_wait"])
     cut_power(s)
     await_that(lambda: "pg_rewind exit code=0" in old.log.read_text(), 120, s.describe)
     await_that(lambda: restart_lsn(s, old), 120, s.describe, every_s=0.5)

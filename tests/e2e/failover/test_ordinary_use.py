@@ -53,15 +53,15 @@ def test_pg_cron_runs_its_job_after_a_failover(s):
 
 
 @scenario(**README)
-def test_plain_status_prints_the_command_for_a_max_wal_size_above_the_limit_of_slots(s):
+def test_plain_status_prints_the_command_for_a_max_wal_size_above_wal_keep_size(s):
     primary = s.primary()
     shell(primary, "patronictl -c /etc/patroni/config.yml edit-config --force -p max_wal_size=512GB")
-    await_status(s, "max_slot_wal_keep_size=1048576MB")
+    await_status(s, "wal_keep_size=524288MB")
     assert s.witness.host.shell("pg-witness status --nagios", check=False).returncode == 0
     (command,) = [it for it in shell(primary, "pg-witness status").splitlines() if "wal_keep_size=" in it]
     primary.host.shell(command)
     await_status(s, "wal_keep_size", is_present=False)
-    await_that(lambda: setting_of_each(s, "max_slot_wal_keep_size") == {"1TB"}, 30, "the new setting")
+    await_that(lambda: setting_of_each(s, "wal_keep_size") == {"512GB"}, 30, "the new setting")
 
 
 @scenario(**README)

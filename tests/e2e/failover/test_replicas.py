@@ -15,7 +15,7 @@ from framework.patroni.trial import await_yes
 from framework.patroni.trouble import cluster, page, paste
 
 from .test_lapses import RECOMMENDED, await_alarm
-from .test_rewind_slot import MUCH_MB, await_advance, write_wal
+from .test_rewind_slot import MUCH_MB, write_wal
 from .test_runbooks import NEW_ADDRESS, copy_patronis_file
 
 
@@ -152,7 +152,7 @@ def test_replica_that_was_ahead_is_rewound_long_after_a_checkpoint(s):
     replica = Replica(s)
     replica.start_with_patroni()
     old, new = s.primary(), s.standby()
-    await_advance(s)
+    s.query(old, "CHECKPOINT")
     write_wal(old, MUCH_MB)
     replica.await_current()
     others = [new.machine, s.witness.machine]

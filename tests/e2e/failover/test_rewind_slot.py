@@ -1,12 +1,14 @@
-"""The slot that keeps the WAL for pg_rewind: what it keeps, what it releases, and what happens if nothing advances it."""
+"""The WAL for pg_rewind, and the slot in which a cluster of 0.10.0 keeps it: what that keeps, what it releases, and what
+happens if nothing advances it."""
 
 from concurrent.futures import ThreadPoolExecutor
 
+from contract import built, releases
 from framework import paths
-from framework.patroni.administration import README, as_application, await_redundancy, await_status, sql
+from framework.patroni.administration import README, Clients, as_application, await_redundancy, await_status, sql
 from framework.patroni.cluster import Cluster, await_that
 from framework.patroni.node import Node
-from framework.patroni.options import LIGHT, NEWEST, OLDEST, RELEASES
+from framework.patroni.options import LIGHT, NEWEST, OLDEST, RELEASES, Addon
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import rotate, scenario
 
@@ -16,6 +18,16 @@ LIMIT_MB = 256
 #: More than Patroni's default of `wal_keep_size`.
 MUCH_MB = 320
 ALARM = f"The slot {SLOT}"
+
+
+class WithSlot(Addon):
+    """Version 0.10.0 generates the cluster, and this version runs it."""
+
+    def adjust_command(self, command: list[str]) -> None:
+        command[0] = str(built.program(releases.LATEST))
+
+
+WITH_SLOT = {**LIGHT, "addons": (WithSlot,)}
 
 
 def write_wal(node: Node, megabytes: int) -> None:
@@ -90,7 +102,23 @@ def assert_rewind_works(s: Cluster, since_checkpoint_mb: int, absent_mb: int = 0
     assert "pg_rewind exit code=0" in old.log.read_text()
 
 
-@scenario(**LIGHT, patroni=rotate(*RELEASES))
+@scenario(**LIGHT, parameters={"max_slot_wal_keep_size": f"{LIMIT_MB}MB"})
+def test_rewind_does_not_depend_on_the_limit_of_slots(s: Cluster) -> None:
+    sql(s.await_well(), "CHECKPOINT")
+    assert_rewind_works(s, MUCH_MB)
+
+
+@scenario(**WITH_SLOT)
+def test_wal_keep_size_replaces_the_slot(s: Cluster) -> None:
+    await_advance(s)
+    await_status(s, "wal_keep_size is less")
+    repair(s, step=3)
+    await_that(lambda: not any(map(slot, s.nodes.values())), 30, "Patroni to drop the slot")
+    await_status(s, "wal_keep_size|pgwitness_rewind", is_present=False)
+    assert_rewind_works(s, MUCH_MB)
+
+
+@scenario(**WITH_SLOT, patroni=rotate(*RELEASES))
 def test_slot_keeps_only_the_wal_that_a_rewind_needs(s: Cluster) -> None:
     primary = s.await_well()
     write_wal(primary, 2 * MUCH_MB)
@@ -103,7 +131,7 @@ def test_slot_keeps_only_the_wal_that_a_rewind_needs(s: Cluster) -> None:
     await_advance(s)
 
 
-@scenario(**LIGHT, patroni=rotate(OLDEST, "3.3.7"))
+@scenario(**WITH_SLOT, patroni=rotate(OLDEST, "3.3.7"))
 def test_absent_standby_finds_its_wal_without_a_slot_of_its_own(s: Cluster) -> None:
     primary, standby = s.await_well(), s.standby()
     standby.stop()
@@ -116,7 +144,7 @@ def test_absent_standby_finds_its_wal_without_a_slot_of_its_own(s: Cluster) -> N
     await_advance(s)
 
 
-@scenario(**README)
+@scenario(**{**README, "addons": (Clients, WithSlot)})
 def test_slot_follows_the_standby_and_not_a_read_replica(s: Cluster) -> None:
     primary, standby = s.await_well(), s.standby()
     assert "permission denied" in as_application(s, "SELECT pgwitness.advance_rewind_slot()", dbname="postgres")
@@ -145,14 +173,14 @@ def test_slot_follows_the_standby_and_not_a_read_replica(s: Cluster) -> None:
     await_advance(s)
 
 
-@scenario(**LIGHT, synchronous=False)
+@scenario(**WITH_SLOT, synchronous=False)
 def test_slot_follows_an_asynchronous_standby(s: Cluster) -> None:
     write_wal(s.await_well(), SEGMENT_MB)
     await_advance(s)
 
 
-@scenario(**LIGHT, fault="login", patroni="4.0.6")
-@scenario(**LIGHT, fault=["function", "stopped"], patroni=NEWEST)
+@scenario(**WITH_SLOT, fault="login", patroni="4.0.6")
+@scenario(**WITH_SLOT, fault=["function", "stopped"], patroni=NEWEST)
 def test_stuck_slot_is_bounded_and_reported_and_recovers(s: Cluster, fault: str) -> None:
     """Patroni 4.0 leaves an invalidated slot, and 4.1 creates it again."""
     primary = s.await_well()

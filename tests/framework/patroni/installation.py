@@ -158,10 +158,6 @@ def _customize(s: "Cluster", patroni: dict[str, Any], node: Node) -> None:
     else:
         kind = "hostssl" if "ctl" in patroni else "host"
         bootstrap["dcs"]["postgresql"]["pg_hba"] += [f"{kind} {s.database} {s.role} {subnet} scram-sha-256", observer]
-        if (s.options.dcs == "raft" or s.options.witness == "etcd") and bootstrap["dcs"].pop("slots", None):
-            # No server has a pg-witness that would advance the rewind slot, so the manual replaces it.
-            parameters = bootstrap["dcs"]["postgresql"]["parameters"]
-            parameters["wal_keep_size"] = parameters.get("max_wal_size", "1GB")
     bootstrap["dcs"].update({**s.timing, "synchronous_mode": s.synchronous, **s.options.dynamic})
     bootstrap["dcs"]["postgresql"]["parameters"].update(s.options.parameters)
     if not node.store:

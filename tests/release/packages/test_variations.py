@@ -108,8 +108,8 @@ SERVERS = {
             Variation(
                 "max_wal_size",
                 "setting max_wal_size 2GB; setting max_slot_wal_keep_size 1GB",
-                "sql 'SHOW max_slot_wal_keep_size' | grep 2GB",
-                report="max_slot_wal_keep_size becomes 2048MB",
+                "sql 'SHOW wal_keep_size' | grep 2GB",
+                report="wal_keep_size becomes 2048MB",
             ),
         ],
     ),

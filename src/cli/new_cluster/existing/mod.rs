@@ -11,7 +11,6 @@ use super::address::HostAddress;
 use super::secrets::{ClusterSecrets, REWIND_ROLE, SESSIONS_SQL, WRITE_CHECK_ROLE};
 use super::text::only_if;
 use crate::cli::commit_guard;
-use crate::patroni::settings::REWIND_SLOT;
 use crate::probe::privileges_sql;
 use crate::util::text::is_harmful;
 
@@ -30,9 +29,6 @@ pub(super) const REPLICATION_ROLE: &str = "patroni_replication";
 
 /// The file in the second server's directory with [`ExistingServer::outside_configuration`].
 pub(super) const CONFIGURATION_ARCHIVE: &str = "configuration.tar";
-
-/// Patroni's default of `wal_keep_size`.
-const WAL_KEEP_MB: i64 = 128;
 
 /// The numbers that Patroni sets on the command line: each one's name, the amount that the cluster
 /// itself needs, and Patroni's minimum.
@@ -155,7 +151,7 @@ impl ExistingServer {
         found.map_or("", |(_, value)| value)
     }
 
-    fn number(&self, name: &str) -> i64 {
+    pub(super) fn number(&self, name: &str) -> i64 {
         self.setting(name).parse().unwrap_or_default()
     }
 
@@ -201,15 +197,14 @@ impl ExistingServer {
         parent().unwrap_or(&self.data_dir)
     }
 
-    /// Returns the smallest `max_slot_wal_keep_size` with which a slot can keep the WAL for `pg_rewind`.
-    pub(super) fn slot_limit_mb_min(&self) -> i64 {
-        self.number("max_wal_size")
+    /// Returns the `wal_keep_size` with which `pg_rewind` finds the last common checkpoint.
+    pub(super) fn wal_keep_mb(&self) -> i64 {
+        (self.number("wal_keep_size")).max(self.number("max_wal_size"))
     }
 
-    /// Returns the cluster's `max_slot_wal_keep_size`, unless the server has no limit.
+    /// Returns the server's `max_slot_wal_keep_size`, unless it has no limit.
     pub(super) fn slot_limit_mb(&self) -> Option<i64> {
-        let own = self.number("max_slot_wal_keep_size");
-        (own >= 0).then(|| own.max(self.slot_limit_mb_min()))
+        Some(self.number("max_slot_wal_keep_size")).filter(|it| *it >= 0)
     }
 
     /// Returns the values for the settings that Patroni would otherwise reset to its defaults.
@@ -234,14 +229,6 @@ impl ExistingServer {
 
     pub(super) fn parameters_yaml(&self) -> String {
         let mut text = String::from("\n        # Patroni would override these in postgresql.conf.");
-        let mut kept_mb = self.number("wal_keep_size");
-        // A rewound server would otherwise remove the WAL of a logical slot before Patroni has copied that slot.
-        if self.slots.iter().any(|[.., plugin]| !plugin.is_empty()) {
-            kept_mb = kept_mb.max(self.number("max_wal_size"));
-        }
-        if kept_mb > WAL_KEEP_MB {
-            text += &format!("\n        wal_keep_size: {kept_mb}MB");
-        }
         for (name, value) in self.parameters() {
             let is_number = value.bytes().all(|it| it.is_ascii_digit());
             let value = if is_number { value } else { yaml_text(&value) };
@@ -263,8 +250,8 @@ impl ExistingServer {
     }
 
     pub(super) fn slots_yaml(&self) -> String {
-        let mut text = String::new();
-        for slot in self.slots.iter().filter(|[it, ..]| it != REWIND_SLOT) {
+        let mut text = String::from(only_if(!self.slots.is_empty(), "\n    slots:"));
+        for slot in &self.slots {
             let [name, database, plugin] = slot.each_ref().map(|it| yaml_text(it));
             text += &match slot {
                 [.., it] if it.is_empty() => format!("\n      {name}: {{type: physical}}"),

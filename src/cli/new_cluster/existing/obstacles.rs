@@ -117,17 +117,10 @@ fn against_wal_disk(facts: &Facts) -> Option<String> {
              stop PostgreSQL, move the WAL into a subdirectory of a directory that belongs to postgres, and correct the link"
         ));
     }
-    let (limit, max_wal_mb) = ("max_slot_wal_keep_size", facts.number("max_wal_size"));
-    if facts.altered().any(|it| it == limit) && facts.number(limit) < max_wal_mb {
-        return Some(format!(
-            "ALTER SYSTEM has set {limit}, but the slot for pg_rewind needs a limit of at least max_wal_size; \
-             run ALTER SYSTEM RESET {limit}"
-        ));
-    }
-    let needed_mb = max_wal_mb.saturating_sub(facts.number("wal_keep_size"));
+    let needed_mb = (facts.number("max_wal_size")).saturating_sub(facts.number("wal_keep_size"));
     let free_mb = facts.wal_free_mb.filter(|it| *it < needed_mb)?;
     Some(format!(
-        "the cluster keeps up to max_wal_size of WAL for pg_rewind. That takes {needed_mb} MB more, but the disk of pg_wal \
+        "the cluster keeps max_wal_size of WAL for pg_rewind. That takes {needed_mb} MB more, but the disk of pg_wal \
          has {free_mb} MB free; enlarge the disk, or lower max_wal_size"
     ))
 }

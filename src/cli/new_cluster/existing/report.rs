@@ -63,12 +63,14 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
         ));
     }
     lines.push("wal_sender_timeout becomes 4s, except for logical replication. Keepalives end a dead session after 20 s.".into());
-    match server.slot_limit_mb() {
-        None => lines.push("A slot that retains more WAL than a quarter of the disk, or than most of its free space, is invalidated.".into()),
-        Some(mb) if mb != server.number("max_slot_wal_keep_size") => lines.push(format!(
-            "max_slot_wal_keep_size becomes {mb}MB, because a slot keeps that much WAL for pg_rewind."
-        )),
-        Some(_) => {}
+    if server.wal_keep_mb() != server.number("wal_keep_size") {
+        let mb = server.wal_keep_mb();
+        lines.push(format!(
+            "wal_keep_size becomes {mb}MB, which each server keeps on its disk for pg_rewind."
+        ));
+    }
+    if server.slot_limit_mb().is_none() {
+        lines.push("A slot that retains more WAL than a quarter of the disk, or than most of its free space, is invalidated.".into());
     }
     lines.push(certificate(cluster, server));
     lines.extend(server.hba_secrets.iter().map(|it| {

@@ -87,7 +87,6 @@ fn first_server_keeps_what_patroni_would_override_or_drop() {
         "max_connections: 300",
         "wal_level: \"logical\"",
         "wal_keep_size: 2048MB",
-        "pgwitness_rewind: {type: physical}",
         "listen: \"localhost,192.168.0.5,10.0.1.1:5433\"",
         "\"cdc\": {type: logical, database: \"app\", plugin: \"pgoutput\"}",
         "\"barman\": {type: physical}",
@@ -129,11 +128,11 @@ fn files_of_the_commit_guard_are_neither_required_nor_copied() {
 }
 
 #[test]
-fn only_a_server_with_a_logical_slot_keeps_max_wal_size_of_wal() {
-    let mut server = inspected("setting|max_wal_size|3000").unwrap();
-    assert!(server.parameters_yaml().contains("wal_keep_size: 3000MB"));
-    server.slots.retain(|[name, ..]| name != "cdc");
-    assert!(server.parameters_yaml().contains("wal_keep_size: 2048MB"));
+fn cluster_keeps_at_least_max_wal_size_of_wal() {
+    for (max_wal_mb, kept_mb) in [(1024, 2048), (3000, 3000)] {
+        let server = inspected(&format!("setting|max_wal_size|{max_wal_mb}")).unwrap();
+        assert_eq!(server.wal_keep_mb(), kept_mb);
+    }
 }
 
 #[test]
@@ -170,10 +169,6 @@ fn server_that_patroni_cannot_take_over_is_refused_with_the_remedy() {
             "help converting-a-server-that-has-a-failover-slot",
         ),
         ("setting|max_wal_size|8192", "takes 6144 MB more"),
-        (
-            "file|/data/postgresql.auto.conf|max_slot_wal_keep_size",
-            "RESET max_slot_wal_keep_size",
-        ),
         ("role|write_check", "rename the role"),
         ("setting|ssl_library|", "built without TLS"),
         (

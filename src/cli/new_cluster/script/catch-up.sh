@@ -13,7 +13,6 @@ revision=5
 # The first revision in which new-cluster creates the cluster's key.
 key_revision=4
 config=/etc/patroni/config.yml
-rewind_slot=pgwitness_rewind
 
 changed() {
     echo "Changed: $*"
@@ -194,60 +193,9 @@ add_commit_guard() {
     changed 'with pg_witness.commit_guard in the dynamic configuration, the status reports a server that lacks the guard.'
 }
 
-# Prints the reason why this cluster must keep its wal_keep_size, if there is one.
-rewind_slot_obstacle() {
-    if has "$dynamic" postgresql.use_slots=false || has "$own" postgresql.use_slots=false; then
-        echo 'use_slots is off'
-    elif python 'import sys; from patroni.version import __version__ as it; sys.exit(int(it.split(".")[0]) >= 4)'; then
-        echo 'this Patroni drops the slot of an absent standby'
-    elif [ "$(ctl list --format tsv | wc -l)" -gt 3 ]; then
-        echo 'the slot does not protect a third member'
-    elif has "$dynamic" 'slots\.[^=]*\.plugin='; then
-        echo "the slot does not keep the WAL for Patroni's copy of a logical slot"
-    elif ! has "$dynamic" 'postgresql.parameters.max_slot_wal_keep_size=[1-9]'; then
-        echo 'the dynamic configuration has no max_slot_wal_keep_size'
-    else
-        sql -c "WITH size AS (SELECT name, setting::bigint AS mb FROM pg_settings WHERE name ~ 'wal.*_size')
-            SELECT CASE WHEN keep IS NULL OR slots < wal THEN 'max_slot_wal_keep_size is unlimited, or less than max_wal_size'
-            WHEN keep > greatest(wal, 1024) THEN 'you have raised it above max_wal_size'
-            WHEN (SELECT count(*) + 2 FROM pg_replication_slots WHERE slot_name <> '$rewind_slot')
-                > current_setting('max_replication_slots')::int THEN 'max_replication_slots leaves no room'
-            WHEN EXISTS (SELECT FROM pg_stat_replication WHERE state <> 'backup' AND pid NOT IN
-                (SELECT active_pid FROM pg_replication_slots WHERE active)) THEN 'a replication client has no slot' END
-            FROM (SELECT (SELECT mb FROM size WHERE name = 'wal_keep_size') AS keep, (SELECT mb FROM size WHERE name = 'max_wal_size') AS wal,
-                (SELECT mb FROM size WHERE name = 'max_slot_wal_keep_size') AS slots) sizes"
-    fi
-}
-
-is_rewind_slot_advanced() {
-    [ -n "$(sql -c "SELECT 1 FROM pg_replication_slots, pg_stat_activity WHERE slot_name = '$rewind_slot'
-        AND usename = 'write_check' AND query = 'SELECT pgwitness.advance_rewind_slot()'")" ]
-}
-
-keep_wal_keep_size() {
-    if ctl show-config | grep -q "^ *$rewind_slot:"; then apply "slots: {$rewind_slot: null}"; fi
-    kept "wal_keep_size, because $1. See pg-witness help the-rewind-slot."
-}
-
-# The setting is lowered only when pg-witness has been seen to call the function.
-add_rewind_slot() {
-    "$is_primary" || return 0
-    if [ -n "$(sql -c "SELECT 1 FROM pg_roles WHERE rolname = 'write_check'")" ]; then
-        sed 's/{role}/write_check/g' privileges.sql | sql -1 -f -
-    fi
-    # A run that was interrupted after it had added the slot has left the setting.
-    if has "$dynamic" "slots.$rewind_slot.type="; then
-        has "$dynamic" postgresql.parameters.wal_keep_size= && ! has_reached generated 5 && ! has_reached primary 5 || return 0
-    fi
-    obstacle=$(rewind_slot_obstacle)
-    [ -z "$obstacle" ] || { keep_wal_keep_size "$obstacle"; return; }
-    apply "slots: {$rewind_slot: {type: physical}}"
-    if await 45 is_rewind_slot_advanced; then
-        apply 'postgresql: {parameters: {wal_keep_size: null}}'
-        changed "the slot $rewind_slot replaces wal_keep_size, so that a rewind copies less WAL."
-    else
-        keep_wal_keep_size 'no pg-witness of this version logs in here as write_check'
-    fi
+update_functions() {
+    "$is_primary" && [ -n "$(sql -c "SELECT 1 FROM pg_roles WHERE rolname = 'write_check'")" ] || return 0
+    sed 's/{role}/write_check/g' privileges.sql | sql -1 -f -
 }
 
 # The status names each server that this record lacks.
@@ -283,7 +231,7 @@ update_copy_wrappers
 enlarge_rest_api
 reload_patroni
 add_commit_guard
-add_rewind_slot
+update_functions
 update_kernel
 
 record_run

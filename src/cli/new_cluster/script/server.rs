@@ -114,8 +114,8 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     let existing = cluster.existing.as_deref();
     if existing.is_none_or(|it| it.slot_limit_mb().is_none()) {
         let directory = existing.map_or(cluster.os.postgres_home(), ExistingServer::wal_disk);
-        let least = existing.map_or(SLOT_LIMIT_MB_MIN, ExistingServer::slot_limit_mb_min);
-        // Until the standby joins, the slot for pg_rewind retains WAL up to this limit.
+        let least = existing.map_or(SLOT_LIMIT_MB_MIN, |it| it.number("max_wal_size"));
+        // The slot of an absent standby retains WAL up to this limit.
         let wal = existing.filter(|_| cluster.has_database(host));
         let (variable, cap) = wal.map_or((String::new(), ""), |it| {
             let wal = shell_word(&format!("{}/pg_wal", it.data_dir));

@@ -61,8 +61,9 @@ def put(name, generated, value):
 reserved = 15 if "reserved_connections" in parameters()[1] else 0
 put("max_connections", "115", int(connections) + reserved)
 put("max_wal_size", None, wal)
+put("wal_keep_size", "1GB", parameters()[1]["max_wal_size"].value)
 open(file, "w", newline="").write(text)
-chosen = (f"{it} = {parameters()[1][it].value}" for it in ("max_connections", "max_wal_size"))
+chosen = (f"{it} = {parameters()[1][it].value}" for it in ("max_connections", "max_wal_size", "wal_keep_size"))
 print("If this server creates the database, both servers get: " + ", ".join(chosen) + ".")' \
         "$1" "$(within 100 500 $(($(memory_mb) / 32)))" "$(wal_gb "$2")GB"
 }
@@ -88,5 +89,5 @@ check_disk() {
     slots=$((disk / 4 > own ? disk / 4 : own))
     [ "$wal" -le $((disk / 2)) ] || [ "$wal" -le $((slots + own)) ] || printf '%s\n' >&2 \
         "Warning: the cluster's settings allow $wal MB of WAL, and this server's disk has only $disk MB. To lower them, run:" \
-        "    patronictl edit-config --force -p max_wal_size=${own}MB -p max_slot_wal_keep_size=${slots}MB"
+        "    patronictl edit-config --force -p max_wal_size=${own}MB -p wal_keep_size=${own}MB -p max_slot_wal_keep_size=${slots}MB"
 }
