@@ -5,6 +5,7 @@ from framework.patroni.nemesis.mixed import KINDS, MixedSchedule, mixed_schedule
 from framework.patroni.nemesis.schedule import Schedule, schedules
 from framework.patroni.options import LIGHT, STALLS
 from framework.patroni.scenario import scenario
+from framework.patroni.subscriptions import Subscriptions
 
 #: This schedule loses commits with `PG_WITNESS_BUG=old-primary-retakes-key`.
 SHORT = Schedule(seed=127, faults=2)
@@ -28,7 +29,8 @@ def cases(config):
         kinds = parse_kinds(config.getoption("--kinds") or ",".join(KINDS))
         parameters = {"pg_witness.commit_guard": "off"} if config.getoption("--without-commit-guard") else {}
         return [
-            case(it, parameters=parameters) for it in mixed_schedules(seed, count, kinds, config.getoption("--stalls"))
+            case(it, parameters=parameters, addons=(Subscriptions,))
+            for it in mixed_schedules(seed, count, kinds, config.getoption("--stalls"))
         ]
     return [
         case(SHORT, tier="default"),

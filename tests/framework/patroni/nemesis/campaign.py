@@ -16,15 +16,15 @@ from ..cluster import Cluster, await_that
 from ..early_release import releases, state
 from ..node import Node
 from ..stalls import handovers
+from ..subscriptions import Subscriptions
 from ..witness_log import said
-from .injector import COMMIT_LIMIT_S, Injector
+from .injector import COMMIT_LIMIT_S, REFUSAL, Injector
 from .mixed import CANCEL, MixedSchedule
 from .schedule import FIRST_FAULT_S, HOST, PRIMARY, REVERT, Episode, Schedule
 from .snapshot import Snapshot
 
 #: The query timeout of the client that cancels, and the time after which it closes its connection.
 CANCEL_S, ABANDON_S = 1, 5
-REFUSAL = "lacks the mark"
 
 
 def run(s: Cluster, schedule: Schedule | MixedSchedule) -> None:
@@ -32,7 +32,10 @@ def run(s: Cluster, schedule: Schedule | MixedSchedule) -> None:
     s.seen = {"faults": [], "episodes": 0, "kinds": [], "episode_s": [], "recovery_s": []}
     s.seen |= dict.fromkeys(("armed", "lost", "split_brain", "refusals", "false_refusals", "reinits", "cancels"), 0)
     client = _start_cancelling_client(s)
+    subscriptions = _subscriptions(s)
     for episode in schedule.episodes():
+        if subscriptions:
+            subscriptions.await_slot_copy()
         began = clock.now()
         if schedule.is_fast and episode.needs_arming:
             s.seen["armed"] += _await_arming(s)
@@ -44,6 +47,8 @@ def run(s: Cluster, schedule: Schedule | MixedSchedule) -> None:
         reverted = snapshot.node if snapshot else None
         violations = _check(s, reverted) + _false_refusals(s, began, primary, reverted)
         violations += [f"no commit for {COMMIT_LIMIT_S} s during the fault {it}" for it in injector.without_commit]
+        if subscriptions and not violations:
+            violations += _check_subscriptions(s, subscriptions)
         cancels = client.log.read_text().count("cancel request")
         if episode.kind == CANCEL and cancels == s.seen["cancels"]:
             violations.append("the client has sent no cancel request")
@@ -56,6 +61,21 @@ def run(s: Cluster, schedule: Schedule | MixedSchedule) -> None:
         if violations:
             error = judgement.LostCommits if s.seen["lost"] else AssertionError
             raise error(f"episode {s.seen['episodes']} ({faults}): {'; '.join(violations)}")
+    if subscriptions:
+        subscriptions.set_peer_enabled(False)
+
+
+def _subscriptions(s: Cluster) -> Subscriptions | None:
+    return next((it for it in s.addons if isinstance(it, Subscriptions)), None)
+
+
+def _await_streaming(s: Cluster) -> None:
+    subscriptions = _subscriptions(s)
+    if subscriptions:
+        subscriptions.set_peer_enabled(False)
+    judgement.streaming(s)
+    if subscriptions:
+        subscriptions.set_peer_enabled(True)
 
 
 def _start_cancelling_client(s: Cluster) -> Application:
@@ -147,6 +167,20 @@ def _check(s: Cluster, reverted: Node | None) -> list[str]:
     return violations
 
 
+def _check_subscriptions(s: Cluster, subscriptions: Subscriptions) -> list[str]:
+    """Returns the violations. The manual has one exception that an episode can reach: the consumer of a slot in
+    Patroni's `slots` skips changes if a server is promoted before its new copy of that slot is ready."""
+    found = subscriptions.compare()
+    is_excused = bool(found.skipped and subscriptions.was_promoted_without_copy())
+    s.seen["compared"] = s.seen.get("compared", 0) + 1
+    s.seen["excused_skips"] = s.seen.get("excused_skips", 0) + is_excused
+    if is_excused:
+        print(f"the subscriber skipped {len(found.skipped)} rows: a server was promoted without the slot", flush=True)
+        subscriptions.copy_to_peer(found.skipped)
+        found = subscriptions.compare()
+    return found.descriptions()
+
+
 def _await_redundancy(s: Cluster, reverted: Node | None) -> list[Write]:
     """Waits for a streaming synchronous standby, three connected voters, and commits by every route. Returns at once
     with the lost commits if the `reverted` server is a primary without them, because no standby may ever follow it."""
@@ -167,7 +201,7 @@ def _await_redundancy(s: Cluster, reverted: Node | None) -> list[Write]:
     assert s.haproxy.running, "HAProxy died"
     await_that(is_redundant, judgement.WELL_S, s.describe, every_s=1)
     if not lost:
-        judgement.streaming(s)
+        _await_streaming(s)
         for application in (s.application, s.proxied, s.await_well().application, *s.further_applications):
             application.await_writes(1)
     return lost

@@ -5,7 +5,7 @@ import os
 import signal
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 from framework import clock
 from framework.process import Process
@@ -14,6 +14,7 @@ from .. import faults
 from ..cluster import Cluster
 from ..host import PATRONI_CONFIG, SCOPE
 from ..parts import Program
+from ..witness_log import said
 from . import schedule
 from .schedule import HANG, KILL, PAUSE, POWER_CUT, STOP, Episode, Injection
 from .snapshot import Snapshot
@@ -22,6 +23,8 @@ from .snapshot import Snapshot
 STOP_LIMIT_S = 90
 #: The time in which a server that has every commit must resume writes, with a quorum and without the other server.
 COMMIT_LIMIT_S = 90
+#: The text in the log of a member that refuses a server.
+REFUSAL = "lacks the mark"
 
 #: The fault for each part and kind of a schedule. A host is powered off after its programs have stopped.
 FAULTS = {
@@ -42,6 +45,7 @@ CONDITIONS = {
     schedule.LOST_ADDRESS: faults.ADDRESS_LOST,
     schedule.SLOW_REPLAY: faults.REPLAY_SLOW,
     schedule.FULL_POOLS: faults.CONNECTIONS_EXHAUSTED,
+    schedule.FULL_AFTER_REFUSAL: faults.CONNECTIONS_EXHAUSTED,
 }
 #: Slow replay needs about a minute for this much WAL.
 BACKLOG_MB = 45
@@ -94,7 +98,11 @@ class Injector:
 
     def _fault(self, fault: Injection) -> Steps:
         yield from self._at(fault.start_s)
-        if fault.part in (schedule.POSTGRESQL, schedule.CHECKPOINTER):
+        if fault.kind in schedule.OBSTACLES:
+            yield from _until(lambda: self._is_refused(fault.role), fault.end_s - fault.start_s)
+            if not self._is_refused(fault.role):
+                return
+        elif fault.part in (schedule.POSTGRESQL, schedule.CHECKPOINTER):
             yield from _until(self._members[fault.role].postgres.postmaster, max(10, fault.end_s - fault.start_s))
             if not self._members[fault.role].postgres.postmaster():
                 return
@@ -106,6 +114,7 @@ class Injector:
             schedule.PARTITION: self._partition,
             schedule.SWITCHOVER: self._switch_over,
             schedule.REVERT: self._revert,
+            schedule.PAUSED_AFTER_REFUSAL: self._pause_replay,
         }
         inject = self._condition if fault.kind in CONDITIONS else special.get(fault.kind, self._hit)
         with ExitStack() as repairs:
@@ -133,6 +142,19 @@ class Injector:
         # A simultaneous power cut of the other server comes first.
         yield
         self._snapshot.restore()
+
+    def _is_refused(self, role: str) -> bool:
+        return any(line.time >= self._began for line in said(self._members[role].store.log, REFUSAL))
+
+    def _pause_replay(self, fault: Injection, repairs: ExitStack) -> Steps:
+        def call(function: str) -> None:
+            # Patroni may be restarting the server.
+            with suppress(AssertionError):
+                self._s.query(self._members[fault.role], f"SELECT {function}()")
+
+        call("pg_wal_replay_pause")
+        repairs.callback(call, "pg_wal_replay_resume")
+        yield
 
     def _condition(self, fault: Injection, repairs: ExitStack) -> Steps:
         repairs.enter_context(CONDITIONS[fault.kind](self._s, self._members[fault.role]))

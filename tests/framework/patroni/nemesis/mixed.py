@@ -8,7 +8,9 @@ from .schedule import (
     DISK,
     FIRST_FAULT_S,
     HOST,
+    OBSTACLES,
     PARTITION,
+    POSTGRESQL,
     POWER_CUT,
     PRIMARY,
     REVERT,
@@ -31,6 +33,8 @@ EPISODES_PER_SEED = 10
 SNAPSHOT_AGE_S = (10, 12)
 #: The time after which the leader key has expired, and a server that runs alone has tried to take it.
 ALONE_S = (27, 32)
+#: The further time in which a server that had forgotten its refusal would take the key.
+OBSTACLE_S = 20
 
 
 @dataclass(frozen=True)
@@ -119,7 +123,7 @@ def _revert(rng: random.Random, part: str) -> Episode:
     reverted = Injection(REVERT, role, part, FIRST_FAULT_S, boot_s)
     intact = Injection(POWER_CUT, other, HOST, FIRST_FAULT_S, boot_s)
     late = (reverted, replace(intact, end_s=boot_s + rng.uniform(*ALONE_S)))
-    faults = rng.choice(
+    faults: tuple[Injection, ...] = rng.choice(
         (
             (reverted,),
             (reverted,),
@@ -130,6 +134,11 @@ def _revert(rng: random.Random, part: str) -> Episode:
         )
     )
     needs_arming = len(faults) == 1 and rng.random() < 0.5
+    # With its own generator, an obstacle does not change the other episodes of a seed.
+    obstacle = random.Random(boot_s).choice((None, *OBSTACLES))
+    if faults is late and obstacle:
+        end_s = late[1].end_s + OBSTACLE_S
+        faults = (reverted, replace(intact, end_s=end_s), Injection(obstacle, role, POSTGRESQL, boot_s, end_s))
     return Episode(faults, None, needs_arming=needs_arming, snapshot_age_s=rng.uniform(*SNAPSHOT_AGE_S))
 
 

@@ -26,6 +26,11 @@ HOST, PATRONI, POSTGRESQL, DCS, HAPROXY, DISK, CHECKPOINTER = (
 REVERT = "revert"
 #: The conditions that some episodes have besides their faults.
 LOST_ADDRESS, SLOW_REPLAY, FULL_POOLS = CONDITIONS = ("lost address", "slow replay", "full pools")
+#: The conditions that keep a reverted server from testing itself for the mark again, once it has been refused.
+FULL_AFTER_REFUSAL, PAUSED_AFTER_REFUSAL = OBSTACLES = (
+    "full pools after the refusal",
+    "paused replay after the refusal",
+)
 #: The roles of the hosts when an episode begins.
 PRIMARY, STANDBY, WITNESS, CLIENT = ROLES = ("primary", "standby", "witness", "client")
 
