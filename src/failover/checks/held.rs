@@ -45,7 +45,7 @@ fn diagnosis(scope: &Scope, name: &Name, hold: &Hold) -> Diagnosis {
         kind.action(&[&scope.name().to_string(), &name.to_string()], command)
     };
     let advice = format!(
-        "To read those commits, follow pg-witness help a-held-server on {name}, and do not restart it before. \
+        "To read those commits, follow pg-witness help a-held-server on {name} before you restart it. \
          To discard them, run on a server"
     );
     Diagnosis::new(cause, Remedy::running(&advice, action))

@@ -60,6 +60,17 @@ def await_hold(s, held):
     return await_that(command, 90, lambda: s.witness.host.shell("pg-witness status", check=False).stdout, every_s=1)
 
 
+def discard(s, held):
+    """Runs and returns the printed command, once the Patroni that has just been started runs its cycle."""
+    started, primary = len(held.log.read_text()), s.other(held)
+    await_that(lambda: "Lock owner" in held.log.read_text()[started:] and held.name in s.view(primary), 60, s.describe)
+    command = await_hold(s, held)
+    primary.host.shell(command)
+    assert s.await_well() is primary
+    await_that(lambda: "hold-" not in primary.host.shell("pg-witness dcs list").stdout, 60, "the end of the hold")
+    return command
+
+
 @scenario(**RECOMMENDED, forced=["outdated standby", "reverted primary"])
 @scenario(**LIGHT, forced="outdated standby", patroni=rotate(*RELEASES[1:-1], NEWEST))
 def test_only_copy_is_kept_until_the_operator_discards_it(s, forced):
@@ -81,12 +92,7 @@ def test_only_copy_is_kept_until_the_operator_discards_it(s, forced):
     Runbook(s, "recovery.md", "A held server", {"HELD": held}).run()
     held.host.shell(f"grep -q {ONLY_COPY} ~postgres/held.sql")
 
-    await_that(lambda: held.name in s.view(new), 60, s.describe)
-    command = await_hold(s, held)
-    assert ("reinit" in command) == (forced == "reverted primary")
-    new.host.shell(command)
-    assert s.await_well() is new
-    await_that(lambda: "hold-" not in new.host.shell("pg-witness dcs list").stdout, 60, "the end of the hold")
+    assert ("reinit" in discard(s, held)) == (forced == "reverted primary")
     s.patronictl("restart", "--force", SCOPE, held.name)
 
 
@@ -107,8 +113,7 @@ def test_operator_can_return_to_the_held_server(s):
     s.application.await_writes(5)
     accept_loss(s)
     forced.patroni.start()
-    await_hold(s, forced)
-    s.patronictl("reinit", "--force", SCOPE, forced.name)
+    discard(s, forced)
 
 
 @scenario(**LIGHT)

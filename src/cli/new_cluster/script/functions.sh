@@ -299,12 +299,13 @@ obstacle() {
     case $? in 0 | 2 | 127) ;; *) echo "${reason:-pg-witness check-hold has failed}" ;; esac
 }
 
-# Patroni can delete the data directory after a failed rewind, so this script waits instead. Patroni shows its output only
-# afterwards, so the reason goes to the journal.
-previous=''
+# Patroni can delete the data directory after a failed rewind, so this script waits instead, and reports success if
+# Patroni ends that wait. Patroni shows the output only afterwards, so the reason goes to the journal.
+trap 'exit 0' HUP INT TERM
+previous='' logged=''
 for option; do
-    while [ "$previous" = -D ] && reasons=$(obstacle "$option") && [ -n "$reasons" ]; do
-        [ "$reasons" = "${logged:-}" ] || logger -t patroni -- "ERROR: the rewind waits: $reasons" 2>/dev/null
+    until [ "$previous" != -D ] || { reasons=$(obstacle "$option") && [ -z "$reasons" ]; }; do
+        [ "$reasons" = "$logged" ] || logger -t patroni -- "ERROR: the rewind waits: $reasons" 2>/dev/null
         logged=$reasons
         sleep 2
     done
