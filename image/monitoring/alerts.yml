@@ -113,7 +113,7 @@ groups:
         expr: pg_witness_patroni_audit_alarms > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.scope }} has a problem with archiving, a role, a library or pg_hba.conf; pg-witness status has the remedy"
+          summary: "{{ $labels.scope }} has a problem with archiving, a logical slot, a role, a library or pg_hba.conf; pg-witness status has the remedy"
 
       - alert: PgWitnessAlarm
         # The other groups have their own rules.

@@ -7,8 +7,8 @@ use super::release::{PatroniRelease, has};
 use super::settings::catch_up::CatchUpRuns;
 use super::settings::values::{integer, is_on, truth};
 use super::settings::{
-    FastFailoverSetting, PRIMARY_PARAMETERS, PostgresSettings, RecoverySettings, StallTimeout,
-    Timers, pre_promote,
+    DisposableSlots, FastFailoverSetting, PRIMARY_PARAMETERS, PostgresSettings, RecoverySettings,
+    StallTimeout, Timers, pre_promote,
 };
 use crate::util::codes::codes;
 use crate::util::json::Object;
@@ -76,6 +76,8 @@ pub struct Config {
     pub fast_failover: FastFailoverSetting,
     /// `pg_witness.stall_timeout`.
     pub stall_timeout: StallTimeout,
+    /// `pg_witness_slots.disposable`.
+    pub disposable_slots: DisposableSlots,
 }
 
 impl Config {
@@ -128,6 +130,7 @@ impl Config {
             recovery: RecoverySettings::read(config),
             fast_failover: FastFailoverSetting::read(config),
             stall_timeout: StallTimeout::read(config),
+            disposable_slots: DisposableSlots::read(config),
         }
     }
 

@@ -53,6 +53,7 @@ pub fn evaluate(mut facts: Facts, history: &mut History, now: Instant) -> Assess
     answers.retain(|path| *path == whole_group || exists(path));
     history.outages.retain(exists);
     history.lapses.retain(exists);
+    history.slots.retain(exists);
     let is_new = |it: &ScopeAssessment| it.scope.failovers.is_empty();
     if !postgresql.is_empty() && postgresql.iter().all(is_new) {
         history.periods.await_first_primary();
@@ -124,6 +125,8 @@ fn assess(
         scope,
         ..ScopeAssessment::default()
     };
+    let slots = history.slots.observe(&assessed, now);
+    assessed.scope.audit.extend(slots);
     assessed.findings = protections::findings(facts, &assessed);
     assessed.protections = history.lapses.observe(facts, &assessed, now);
     let fault = primary_fault::diagnosis(raft, &assessed).filter(|_| is_observed);

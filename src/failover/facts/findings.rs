@@ -43,7 +43,7 @@ pub struct Findings {
     pub asynchronous_primary: Option<Name>,
     /// The symptoms of the servers on the member's own host.
     pub symptoms: Vec<(Symptom, Name)>,
-    /// The first server on which the member's audit has found the commit guard turned on, but not loaded.
+    /// The first server on which the member's audit has found that the commit guard cannot act.
     pub unguarded: Option<Name>,
     /// The findings of the member's audit.
     pub audit: Vec<AuditFinding>,
@@ -57,7 +57,8 @@ pub struct AuditFinding {
     /// The server that has the problem, unless it is the whole cluster's.
     pub server: Option<Name>,
     /// The problem, as sentences on one line. For [`Topic::AsynchronousCommits`], it is only the list of
-    /// the databases and roles, which the failover history quotes too.
+    /// the databases and roles, which the failover history quotes too. For [`Topic::LogicalSlotAtRisk`], it is
+    /// only the list of the slots.
     pub text: String,
 }
 

@@ -12,7 +12,7 @@ use self::verdict_age::{LastAnswers, Outages};
 use super::arming::Arming;
 use super::maintenance::LockTimer;
 use super::observations::Observations;
-use super::protections::LapseTimers;
+use super::protections::{LapseTimers, SlotTimers};
 
 /// The state that [`evaluate`](super::evaluate()) keeps of one Raft group.
 #[derive(Debug, Default)]
@@ -26,4 +26,5 @@ pub struct History {
     pub(super) lock: LockTimer,
     pub(super) outages: Outages,
     pub(super) periods: Periods,
+    pub(super) slots: SlotTimers,
 }

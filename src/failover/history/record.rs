@@ -112,6 +112,9 @@ pub struct Loss {
 }
 
 impl Loss {
+    /// The first entry of a list of committers, if logical replication did not wait for the standby.
+    pub const LOGICAL_REPLICATION: &str = "logical replication";
+
     /// Evaluates a failover from the last position of the former primary and the position of the
     /// promotion.
     pub fn new(was_synchronous: bool, old_lsn: Option<u64>, new_lsn: Option<u64>) -> Self {
@@ -161,7 +164,14 @@ impl Loss {
         let Some(committers) = committers.and_then(printable_if_any) else {
             return self;
         };
-        self.text = if self.bytes.unwrap_or(0) == 0 {
+        let gap = self.bytes.filter(|it| *it > 0);
+        self.text = if committers.starts_with(Self::LOGICAL_REPLICATION) {
+            let gap = gap.map(|it| format!("; at least {} of WAL was not replicated", bytes(it)));
+            format!(
+                "possibly changes of {committers}, which did not wait for the standby{}",
+                gap.unwrap_or_default()
+            )
+        } else if gap.is_none() {
             format!(
                 "possibly commits of {committers}, which did not wait for the standby; otherwise none expected"
             )

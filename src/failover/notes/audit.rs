@@ -1,10 +1,12 @@
 //! The notes about the findings of the audit, whichever member has made them.
 
+use crate::config::{ActionKind, DEFAULT_PATRONI_FILE, RemedyAction};
 use crate::failover::checks::checksums;
-use crate::failover::{AuditFinding, Level, Note, Scope, Topic};
+use crate::failover::{AuditFinding, Level, Note, Remedy, Scope, Topic};
+use crate::util::text::shell_word;
 
 /// The topics of the audit, each with its level and remedy.
-const TOPICS: [(Topic, Level, &str); 9] = [
+const TOPICS: [(Topic, Level, &str); 12] = [
     (
         Topic::ChecksumFailures,
         Level::Alarm,
@@ -21,6 +23,16 @@ const TOPICS: [(Topic, Level, &str); 9] = [
         Level::Alarm,
         "Repair archive_command or its storage; PostgreSQL's log has the error, unless the command \
          hangs. See pg-witness help backups",
+    ),
+    (
+        Topic::ArchiveGap,
+        Level::Alarm,
+        "Take a backup on the primary. See pg-witness help backups",
+    ),
+    (
+        Topic::LogicalSlotAtRisk,
+        Level::Alarm,
+        "See pg-witness help slots-that-a-failover-would-lose. To accept that loss instead, run on a server",
     ),
     (
         Topic::RoleExpired,
@@ -58,6 +70,11 @@ const TOPICS: [(Topic, Level, &str); 9] = [
         "A failover can lose them. Unless that is intended, RESET synchronous_commit with ALTER DATABASE \
          or ALTER ROLE, and reconnect the applications. In psql, \\drds lists these settings",
     ),
+    (
+        Topic::UnguardedLogicalReplication,
+        Level::Advice,
+        "After a failover, the two sides can differ. See pg-witness help logical-replication",
+    ),
 ];
 
 impl Scope {
@@ -81,13 +98,20 @@ impl Scope {
                     Topic::AsynchronousCommits => {
                         format!("Commits of {} do not wait for the standby.", found.text)
                     }
+                    Topic::LogicalSlotAtRisk => format!(
+                        "A failover would lose these logical slots, because the standby has had no usable \
+                         copy for 30 minutes: {}.",
+                        found.text
+                    ),
                     _ => found.text.clone(),
                 };
-                let damaged = found
-                    .server
-                    .as_ref()
-                    .filter(|_| topic == Topic::ChecksumFailures);
-                let remedy = damaged.and_then(|it| checksums::remedy(self, it));
+                let remedy = match (topic, &found.server) {
+                    (Topic::ChecksumFailures, Some(server)) => checksums::remedy(self, server),
+                    (Topic::LogicalSlotAtRisk, _) => {
+                        Some(Remedy::running(advice, accept_loss(self, &found.text)))
+                    }
+                    _ => None,
+                };
                 Note {
                     subject: found.server.as_ref().map(ToString::to_string),
                     ..Note::new(level, text)
@@ -97,6 +121,22 @@ impl Scope {
             })
         })
     }
+}
+
+/// Returns the command that adds a list of slots to the disposable ones.
+fn accept_loss(scope: &Scope, slots: &str) -> RemedyAction {
+    let kind = ActionKind([
+        "patronictl edit-config",
+        "The consumer of a logical slot can copy its data again after a failover.",
+        "No alarm reports that a failover would lose the slot.",
+    ]);
+    let setting = (scope.config.disposable_slots).setting_with(slots.split(", "));
+    let command = format!(
+        "patronictl -c {} edit-config --force --quiet -s {}",
+        shell_word(scope.patronictl().file.unwrap_or(DEFAULT_PATRONI_FILE)),
+        shell_word(&setting)
+    );
+    kind.action(&[&scope.name().to_string(), &setting], command)
 }
 
 /// Returns `true` if the audit finds this topic.

@@ -108,8 +108,15 @@ codes! {
         NoSyncCheck = "no-sync-check",
         /// An enabled protection has been unable to act for five minutes.
         ProtectionLapsed = "protection-lapsed",
-        /// A completed WAL segment waits, and the primary has archived none for five minutes.
+        /// A completed WAL segment waits, and the primary has archived none for five minutes, or a standby
+        /// cannot check the archive.
         ArchivingStalled = "archiving-stalled",
+        /// The WAL archive lacks a file that a restore of the latest backup needs.
+        ArchiveGap = "archive-gap",
+        /// For 30 minutes, the standby has had no usable copy of a logical slot.
+        LogicalSlotAtRisk = "logical-slot-at-risk",
+        /// A subscription or a consumer of logical replication does not wait for the standby.
+        UnguardedLogicalReplication = "unguarded-logical-replication",
         /// A role that the cluster needs has expired, or lacks an attribute.
         RoleExpired = "role-expired",
         /// A new session cannot load a library.

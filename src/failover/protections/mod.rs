@@ -14,8 +14,10 @@ use crate::util::format::capital;
 
 mod ability;
 mod commit_guard;
+mod logical_slots;
 
 pub(super) use self::ability::{findings, login_advice};
+pub(super) use self::logical_slots::SlotTimers;
 
 /// The time for which a protection may be unable to act.
 const LAPSE_TIME: Duration = Duration::from_secs(300);

@@ -3,7 +3,8 @@
 use super::fast_failover::Timeline;
 use super::*;
 use crate::probe::audit::{
-    AsynchronousSetting, AuditReport, AuditedRole, DiskUse, HbaFault, InventoryKind,
+    AsynchronousSetting, AuditReport, AuditedRole, DiskUse, HbaFault, InventoryKind, LogicalSlot,
+    UnguardedReplication,
 };
 
 /// A member's view of the primary `a` and the standby `b`.
@@ -343,4 +344,110 @@ fn sizing_is_advice_of_its_own_and_hides_no_other_difference() {
             (Level::Advice, sizing.into())
         ]
     );
+}
+
+#[test]
+fn standby_that_cannot_check_the_archive_is_reported_unless_the_primary_stalls() {
+    let fails = |it: &mut AuditReport| it.standby_archiver_fails = true;
+    let mut audits = Audits::new();
+    let since = Some(audits.start + Duration::from_secs(200));
+    audits.audit(0, 0, |_| ());
+    assert_eq!(audits.audit(1, 0, fails), "");
+    assert!(audits.audit(1, 300, fails).contains("on the standby b"));
+    assert_eq!(audits.audit(0, 310, |it| it.unarchived_since = since), "");
+    assert_eq!(audits.audit(0, 370, |_| ()), "");
+}
+
+#[test]
+fn gap_in_the_archive_is_taken_from_the_primary() {
+    let gap = |it: &mut AuditReport| it.archive_gap = Some("FILE".into());
+    let mut audits = Audits::new();
+    assert_eq!(audits.audit(1, 0, gap), "");
+    assert!(audits.audit(0, 5, gap).contains("archive lacks FILE"));
+}
+
+#[test]
+fn history_names_unguarded_logical_replication_even_if_it_is_accepted() {
+    let mut audits = synchronous_cluster();
+    let unguarded =
+        |it: &mut AuditReport| it.unguarded_replication = Some(UnguardedReplication::Accepted);
+    let loss = |audits: &Audits| {
+        let observations = &audits.history.observations;
+        let committers = observations.asynchronous_committers("/service/orders");
+        Loss::new(true, Some(1), Some(1))
+            .except_for(committers)
+            .text
+    };
+    audits.audit(1, 0, unguarded);
+    assert!(loss(&audits).starts_with("none expected"));
+    audits.audit(0, 5, |it| {
+        unguarded(it);
+        asynchronous(&[("r", "")], 1)(it);
+    });
+    audits.case.set("leader", "absent");
+    audits.audit(0, 600, asynchronous(&[("r", "")], 1));
+    assert_eq!(
+        loss(&audits),
+        "possibly changes of logical replication, role r, which did not wait for the standby"
+    );
+}
+
+/// Fills in the slot `cdc`, as a failover slot or not, and as a synchronized copy or not.
+fn slot(state: Option<(bool, bool)>) -> impl Fn(&mut AuditReport) {
+    move |report| {
+        let slot = state.map(|(is_failover, is_synced)| LogicalSlot {
+            name: "cdc".into(),
+            is_failover,
+            is_synced,
+        });
+        report.logical_slots = Some(Vec::from_iter(slot));
+    }
+}
+
+#[test]
+fn slot_without_a_usable_copy_is_an_alarm_after_thirty_minutes() {
+    for (case, original, copy, is_at_risk) in [
+        ("missing", (false, false), None, true),
+        (
+            "Patroni's copy",
+            (false, false),
+            Some((false, false)),
+            false,
+        ),
+        ("synchronized", (true, false), Some((true, true)), false),
+        ("outdated original", (true, true), Some((true, false)), true),
+    ] {
+        let mut audits = synchronous_cluster();
+        audits.audit(0, 0, slot(Some(original)));
+        assert_eq!(audits.audit(1, 0, slot(copy)), "");
+        assert_eq!(audits.audit(1, 1799, slot(copy)), "", "{case}");
+        let found = audits.audit(1, 1800, slot(copy));
+        assert_eq!(found.ends_with("minutes: cdc."), is_at_risk, "{case}");
+    }
+}
+
+#[test]
+fn time_of_a_slot_counts_only_under_a_yes_until_its_loss_is_accepted() {
+    let mut audits = synchronous_cluster();
+    audits.audit(0, 0, slot(Some((false, false))));
+    audits.audit(1, 0, slot(None));
+    audits.audit(1, 1000, slot(None));
+    let healthy = audits.case.clone();
+    audits.case.config(r#""pause": true"#);
+    assert_eq!(audits.audit(1, 3000, slot(None)), "");
+    audits.case = healthy;
+    assert_eq!(audits.audit(1, 3010, slot(None)), "");
+    assert_ne!(audits.audit(1, 3810, slot(None)), "");
+
+    let listing = |slot| {
+        format!(r#""synchronous_mode": true, "pg_witness_slots": {{"disposable": ["{slot}"]}}"#)
+    };
+    audits.case.config(&listing("old"));
+    let now = audits.start + Duration::from_secs(3820);
+    let cluster = audits.case.clone().judged_at(&mut audits.history, now);
+    let alarm = cluster.alarms_of(AlarmGroup::Audit).next().unwrap();
+    let setting = r#" -s 'pg_witness_slots.disposable=["old","cdc"]'"#;
+    assert!(alarm.with_next_step().ends_with(setting), "{alarm:?}");
+    audits.case.config(&listing("cdc"));
+    assert_eq!(audits.audit(1, 3830, slot(None)), "");
 }

@@ -3,7 +3,7 @@
 use super::fast_failover::{Timeline, VERSIONS};
 use super::*;
 use crate::failover::arming::{ArmingState, KeyVersions};
-use crate::probe::audit::AuditReport;
+use crate::probe::audit::{AuditReport, UnguardedReplication};
 use crate::probe::write_check::WriteState;
 
 const STANDBY: usize = 1;
@@ -211,6 +211,32 @@ fn server_without_the_commit_guard_is_a_lapse_on_each_host_of_a_synchronous_clus
         it.config("{}");
     });
     assert_eq!(alarms(&cluster), [""; 0]);
+}
+
+fn audit_with_logical_replication(case: &mut Case, state: UnguardedReplication) {
+    let mut report = AuditReport::new(Instant::now());
+    report.unguarded_replication = Some(state);
+    case.probes[1].1.audit = Some(report.into());
+}
+
+#[test]
+fn unguarded_logical_replication_is_a_lapse_unless_the_guard_is_turned_off() {
+    let own: Change = |it| audit_with_logical_replication(it, UnguardedReplication::Unaccepted);
+    let shared: Change = |it| {
+        it.remembered = |scope| {
+            share(scope, |it| {
+                let finding = AuditFinding::new(Topic::UnguardedLogicalReplication, "");
+                (it.unguarded, it.audit) = (Some("b".into()), vec![finding.on(Some("b".into()))]);
+            });
+        }
+    };
+    for (this, change) in [(STANDBY, own), (WITNESS, shared)] {
+        let found = alarms(&during(&mut Timeline::new(this), 0..=340, change)).concat();
+        assert!(found.contains("changes of logical replication"), "{found}");
+        assert!(found.ends_with("install-commit-guard && pg-witness maintain"));
+    }
+    let accepted: Change = |it| audit_with_logical_replication(it, UnguardedReplication::Accepted);
+    assert!(during(&mut Timeline::new(STANDBY), 0..=340, accepted).is_protected());
 }
 
 #[test]

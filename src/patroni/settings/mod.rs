@@ -1,6 +1,7 @@
 //! Settings that affect a failover, from Patroni's dynamic configuration or from a server.
 
 pub mod catch_up;
+mod disposable_slots;
 mod fast_failover;
 mod local_login;
 mod postgresql;
@@ -9,6 +10,7 @@ mod recovery;
 mod timers;
 pub(crate) mod values;
 
+pub use self::disposable_slots::DisposableSlots;
 pub use self::fast_failover::{FastFailoverSetting, StallTimeout};
 pub use self::local_login::{IDENT_MAP, LocalLogin};
 pub(super) use self::postgresql::PRIMARY_PARAMETERS;

@@ -12,12 +12,18 @@ use crate::reactor::Instant;
 mod archiver;
 mod disks;
 mod hba;
+mod logical;
 mod sql;
 mod task;
 
 pub use self::disks::DiskUse;
 pub use self::hba::HbaFault;
+pub use self::logical::{LogicalSlot, UnguardedReplication};
 pub use self::task::Auditor;
+
+/// The role setting in which `archive-wal` records the first file that the archive lacks. The commit guard may
+/// reserve the prefix `pg_witness`.
+pub const ARCHIVE_GAP_SETTING: &str = "pg_witness_archive.gap";
 
 /// The result of one audit of one server. All texts are bounded and printable.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,10 +32,18 @@ pub struct AuditReport {
     pub at: Instant,
     /// The first audit that found a completed segment waiting, if none has been archived since.
     pub unarchived_since: Option<Instant>,
+    /// Whether the server is a standby whose `archive_command` is failing.
+    pub standby_archiver_fails: bool,
+    /// The first file that a restore of the latest backup needs, and that the archive lacks.
+    pub archive_gap: Option<Rc<str>>,
     /// The server's message, if the session could not load a library.
     pub library_error: Option<Rc<str>>,
     /// Whether `pg_witness.commit_guard` is on, although new sessions may not load the commit guard.
     pub lacks_commit_guard: bool,
+    /// The state of the server's logical replication, if it does not wait for the standby.
+    pub unguarded_replication: Option<UnguardedReplication>,
+    /// The usable logical slots, if they could be read.
+    pub logical_slots: Option<Vec<LogicalSlot>>,
     /// The fault of `pg_hba.conf`, if the audit may check that file.
     pub hba_fault: Option<HbaFault>,
     /// The fullest of the server's disks, if the audit may measure them.
@@ -52,8 +66,12 @@ impl AuditReport {
         Self {
             at,
             unarchived_since: None,
+            standby_archiver_fails: false,
+            archive_gap: None,
             library_error: None,
             lacks_commit_guard: false,
+            unguarded_replication: None,
+            logical_slots: None,
             hba_fault: None,
             fullest_disk: None,
             checksum_failures: None,

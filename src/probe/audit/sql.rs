@@ -5,7 +5,7 @@
 use std::rc::Rc;
 
 use super::archiver::ArchiverSample;
-use super::{AsynchronousSetting, AuditedRole, Inventory};
+use super::{ARCHIVE_GAP_SETTING, AsynchronousSetting, AuditedRole, Inventory};
 use crate::probe::ServerError;
 use crate::probe::conversation::statement::Row;
 
@@ -87,6 +87,20 @@ fn segment_number(file: &str, timeline: &str, segment_bytes: u64) -> Option<u64>
     (hex(high)? << 32)
         .checked_div(segment_bytes)?
         .checked_add(hex(low)?)
+}
+
+/// Returns `true` on a standby whose last attempt to archive has failed. The archiver repeats an attempt every
+/// minute, so an older failure concerns a file that no longer waits.
+pub(super) const STANDBY_ARCHIVER_FAILS: &str = "SELECT pg_is_in_recovery() \
+    AND current_setting('archive_mode') = 'always' \
+    AND last_failed_time > greatest(last_archived_time, now() - interval '3 min') FROM pg_stat_get_archiver()";
+
+/// Returns the query for the file that `archive-wal` has recorded as missing. Only a superuser's setting counts.
+pub(super) fn archive_gap() -> String {
+    format!(
+        "SELECT min(split_part(s, '=', 2)) FROM pg_db_role_setting JOIN pg_roles r ON r.oid = setrole, \
+         unnest(setconfig) s WHERE rolsuper AND split_part(s, '=', 1) = '{ARCHIVE_GAP_SETTING}'"
+    )
 }
 
 /// Returns `true` if the server counts checksum failures.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::archiver::ArchiverWatch;
 use super::hba::{self, HbaState};
-use super::{AuditReport, Inventory, InventoryKind, disks, sql};
+use super::{AuditReport, Inventory, InventoryKind, disks, logical, sql};
 use crate::patroni::conn_url::Host;
 use crate::probe::ask::session::Session;
 use crate::probe::ask::{ProbeOptions, ProbeRunner};
@@ -76,6 +76,8 @@ impl Auditor {
             .await?
             .unwrap_or_default();
         report.lacks_commit_guard = rows.iter().flatten().any(sql::is_true);
+        read_archive(session, report).await?;
+        read_logical_replication(session, report).await?;
         read_hba(session, report).await?;
         read_storage(session, report).await?;
         let rows = query(session, sql::HAS_DATABASE_VERSIONS).await?.ok()?;
@@ -100,6 +102,24 @@ impl Auditor {
         report.library_error = error.as_ref().and_then(sql::library_error);
         Some(())
     }
+}
+
+async fn read_archive(session: &Session, report: &mut AuditReport) -> Option<()> {
+    let rows = query(session, sql::STANDBY_ARCHIVER_FAILS).await?;
+    report.standby_archiver_fails = rows.iter().flatten().flatten().any(sql::is_true);
+    let rows = query(session, &sql::archive_gap()).await?;
+    report.archive_gap = rows.into_iter().flatten().flatten().flatten().next();
+    Some(())
+}
+
+async fn read_logical_replication(session: &Session, report: &mut AuditReport) -> Option<()> {
+    let rows = query(session, logical::UNGUARDED)
+        .await?
+        .unwrap_or_default();
+    report.unguarded_replication = rows.first().map(logical::unguarded);
+    let rows = query(session, logical::SLOTS).await?.ok();
+    report.logical_slots = rows.map(|it| it.iter().filter_map(logical::slot).collect());
+    Some(())
 }
 
 async fn read_storage(session: &Session, report: &mut AuditReport) -> Option<()> {

@@ -28,6 +28,14 @@ const SUMMARIES: [(NoteReason, &str); 14] = [
     (Cluster(Topic::UnboundedArchiver), TUNE),
 ];
 
+/// Advice about a permanent choice, which needs no action. Unguarded logical replication has an alarm unless
+/// it is a choice.
+const CHOICES: [Topic; 3] = [
+    Topic::SizingDiffers,
+    Topic::SmallBuffers,
+    Topic::UnguardedLogicalReplication,
+];
+
 /// The shared summary that keeps the advice on one line. Its rows above must be adjacent.
 const TUNE: &str = "tune Patroni";
 
@@ -57,10 +65,7 @@ pub(super) fn advice(notes: &[Note], detail: Detail) -> String {
         }
         return out;
     }
-    // The size of a server is a permanent choice, which needs no action.
-    let notes = || {
-        notes().filter(|it| !it.is_about(Topic::SizingDiffers) && !it.is_about(Topic::SmallBuffers))
-    };
+    let notes = || notes().filter(|note| !CHOICES.iter().any(|it| note.is_about(*it)));
     for note in notes().filter(|note| !SUMMARIES.iter().any(|(it, _)| note.is_about(*it))) {
         // Ordinary tuning causes this note, and its consequence appears only after a failover.
         let shown = note

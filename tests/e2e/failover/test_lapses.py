@@ -79,6 +79,18 @@ def test_server_without_the_commit_guard_is_a_lapse(s, ending):
     assert s.has_commit_guard(standby) == (ending == "remedy")
 
 
+@scenario(**RECOMMENDED, parameters={"wal_level": "logical"})
+def test_slot_without_a_copy_is_an_alarm_until_its_loss_is_accepted(s):
+    s.apply({"ignore_slots": [{"type": "logical"}], "pg_witness_slots": {"disposable": ["old"]}})
+    s.query(s.primary(), "SELECT pg_create_logical_replication_slot('on', 'pgoutput')")
+    await_nagios(s, 1, "would lose these logical slots", 1800 + 180)
+    assert "unguarded-logical-replication" not in page(s, "status.json")
+    status = s.witness.host.shell("pg-witness status").stdout
+    s.standby().host.shell(re.search(r"patronictl .*pg_witness_slots.*", status)[0])
+    assert "  - old\n  - 'on'\n" in s.patronictl("show-config")
+    await_nagios(s, 0, "PG-WITNESS OK", 60)
+
+
 @scenario(**RECOMMENDED, ends_degraded=True)
 def test_asynchronous_commits_are_reported_on_every_host(s):
     old, new = s.primary(), s.standby()

@@ -131,8 +131,19 @@ fn audit_json(report: &AuditReport) -> serde_json::Value {
         ];
         (&*it.name, Vec::from_iter(facts.into_iter().flatten()))
     });
+    let slots = report.logical_slots.as_ref().map(|slots| {
+        BTreeMap::from_iter(
+            slots
+                .iter()
+                .map(|it| (&*it.name, [it.is_failover, it.is_synced])),
+        )
+    });
     serde_json::json!({
         "segment_waits": report.unarchived_since.is_some(),
+        "standby_archiver_fails": report.standby_archiver_fails,
+        "archive_gap": report.archive_gap.as_deref(),
+        "unguarded_replication": report.unguarded_replication.map(|it| format!("{it:?}")),
+        "logical_slots": slots,
         "library_error": report.library_error.as_deref(),
         "lacks_commit_guard": report.lacks_commit_guard,
         "hba_fault": report.hba_fault.map(|it| format!("{it:?}")),

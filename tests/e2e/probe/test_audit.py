@@ -345,3 +345,51 @@ def test_fullest_disk_is_measured_on_a_standby_too(server, make, audit):
     finally:
         subprocess.run(["umount", "--lazy", volume], check=True)
     assert it.next()["checksum_failures"] is None and "ERROR" not in measured.output()
+
+
+def test_logical_replication_without_the_guard_is_found(server, audit):
+    admin, it = start(server, wal_level="logical"), audit(server)
+    assert (report := it.next())["logical_slots"] == {} and report["unguarded_replication"] is None
+    admin.execute("CREATE SUBSCRIPTION s CONNECTION 'host=/nonexistent' PUBLICATION p WITH (connect = false)")
+    assert it.next()["unguarded_replication"] is None
+    admin.execute("ALTER SUBSCRIPTION s ENABLE")
+    assert it.next()["unguarded_replication"] == "Unaccepted"
+    admin.execute("ALTER SUBSCRIPTION s DISABLE")
+
+    if server.major >= 17:
+        admin.execute("SELECT pg_create_physical_replication_slot('standby')")
+        admin.execute("SELECT pg_create_logical_replication_slot('covered', 'pgoutput', failover => true)")
+        assert (report := it.next())["unguarded_replication"] and report["logical_slots"] == {"covered": [True, False]}
+        alter_system(admin, "synchronized_standby_slots", "standby")
+        assert it.next()["unguarded_replication"] is None
+    admin.execute("SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')")
+    admin.execute("SELECT pg_create_logical_replication_slot('temporary', 'pgoutput', true)")
+    assert (report := it.next())["unguarded_replication"] == "Unaccepted"
+    assert report["logical_slots"]["cdc"] == [False, False] and "temporary" not in report["logical_slots"]
+    admin.execute("ALTER ROLE scrammer SET pg_witness.commit_guard = off")
+    assert it.next()["unguarded_replication"] == "Accepted"
+
+    if server.major >= 13:
+        admin.execute("SELECT pg_drop_replication_slot('temporary')")
+        alter_system(admin, "max_slot_wal_keep_size", "0")
+        it.await_report(
+            lambda report: complete_segment(admin) and admin.execute("CHECKPOINT") and report["logical_slots"] == {}
+        )
+
+
+def test_gap_and_failing_archiver_of_a_standby_are_found(server, make, audit):
+    server.set(archive_mode="always", archive_command="'test ! -e standby.signal -a ! -e recovery.conf'")
+    admin, standby = start_primary(server), make(server.major)
+    replica = start_standby(standby, server)
+    first, second = audit(server), audit(standby)
+    admin.execute("ALTER ROLE plain SET pg_witness_archive.gap = 'ignored'")
+    assert first.next()["archive_gap"] is None
+    admin.execute("ALTER ROLE postgres SET pg_witness_archive.gap = '00000002.history'")
+    complete_segment(admin)
+    complete_segment(admin)
+    second.await_report(lambda it: it["standby_archiver_fails"])
+    assert (report := first.next())["archive_gap"] == "00000002.history" and not report["standby_archiver_fails"]
+    alter_system(replica, "archive_command", "true")
+    complete_segment(admin)
+    second.await_report(lambda it: not it["standby_archiver_fails"])
+    assert "ERROR" not in server.output() + standby.output()

@@ -142,7 +142,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: main, scope: orders}
             exp_annotations:
-              summary: "orders has a problem with archiving, a role, a library or pg_hba.conf; pg-witness status has the remedy"
+              summary: "orders has a problem with archiving, a logical slot, a role, a library or pg_hba.conf; pg-witness status has the remedy"
       - {eval_time: 2m, alertname: PgWitnessAuditAlarm}
 
   - name: a file of conf.d is skipped, and corrected

@@ -1,7 +1,8 @@
 //! The databases and roles whose own `synchronous_commit` does not wait for the standby.
 
 use super::audit_of;
-use crate::failover::{Scope, Topic};
+use crate::failover::observations::lasted;
+use crate::failover::{Loss, Scope, Topic};
 use crate::probe::audit::AsynchronousSetting;
 use crate::reactor::Instant;
 use crate::util::limits::AUDIT_INTERVAL;
@@ -42,26 +43,49 @@ fn name(setting: &AsynchronousSetting) -> String {
     }
 }
 
-/// The last such list that any member has reported. The record of a failover needs it, although the
-/// failure can have silenced those members.
+/// The last such list that any member has reported, which begins with logical replication if that does not
+/// wait on the primary. The record of a failover needs it, although the failure can have silenced those members.
 #[derive(Debug, Default)]
 pub(super) struct LastCommitters {
     pub(super) list: Option<String>,
-    /// Since when a primary has been running without such a report.
-    absent_since: Option<Instant>,
+    logical: LastReport,
+    settings: LastReport,
 }
 
 impl LastCommitters {
     pub(super) fn observe(&mut self, scope: &Scope, now: Instant) {
         let primary = scope.primary_member();
-        if let Some(finding) = scope.audit_findings(Topic::AsynchronousCommits).first() {
-            (self.list, self.absent_since) = (Some(finding.text.clone()), None);
-        } else if primary.is_some_and(|it| !it.stale && it.is_running()) {
-            let since = *self.absent_since.get_or_insert(now);
-            self.list
-                .take_if(|_| now.saturating_duration_since(since) >= AUDIT_INTERVAL);
-        } else {
-            self.absent_since = None;
+        let is_running = primary.is_some_and(|it| !it.stale && it.is_running());
+        let unguarded = scope.audit_findings(Topic::UnguardedLogicalReplication);
+        let is_unguarded = unguarded
+            .iter()
+            .any(|it| it.server.as_ref() == scope.primary());
+        let logical = is_unguarded.then_some(Loss::LOGICAL_REPLICATION);
+        let settings = scope.audit_findings(Topic::AsynchronousCommits);
+        let settings = settings.first().map(|it| it.text.as_str());
+        let parts = [
+            self.logical.observe(logical, is_running, now),
+            self.settings.observe(settings, is_running, now),
+        ];
+        let parts = Vec::from_iter(parts.into_iter().flatten());
+        self.list = (!parts.is_empty()).then(|| parts.join(", "));
+    }
+}
+
+/// One part of that list.
+#[derive(Debug, Default)]
+struct LastReport {
+    text: Option<String>,
+    /// Since when a primary has been running without such a report.
+    absent_since: Option<Instant>,
+}
+
+impl LastReport {
+    fn observe(&mut self, text: Option<&str>, has_primary: bool, now: Instant) -> Option<&str> {
+        let absence = lasted(&mut self.absent_since, text.is_none() && has_primary, now);
+        if text.is_some() || absence >= Some(AUDIT_INTERVAL) {
+            self.text = text.map(String::from);
         }
+        self.text.as_deref()
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use self::asynchronous::LastCommitters;
 use self::differences::Differences;
+use self::kept_wal::KeptWal;
 use self::roles::NeededRoles;
 use crate::failover::{AuditFinding, Scope, Server, Topic};
 use crate::probe::audit::{AuditReport, HbaFault};
@@ -12,6 +13,7 @@ use crate::reactor::Instant;
 
 mod asynchronous;
 mod differences;
+mod kept_wal;
 mod roles;
 
 /// The time for which a segment may wait while none is archived.
@@ -25,6 +27,7 @@ pub(super) struct AuditHistory {
     roles: NeededRoles,
     differences: Differences,
     committers: LastCommitters,
+    kept_wal: KeptWal,
 }
 
 impl AuditHistory {
@@ -32,6 +35,7 @@ impl AuditHistory {
     pub(super) fn observe(&mut self, scope: &mut Scope, now: Instant) {
         let [differing, sized] = self.differences.observe(scope, now).unwrap_or_default();
         let found = [
+            (Topic::ArchiveGap, archive_gap(scope)),
             (Topic::RoleExpired, self.roles.observe(scope)),
             (Topic::StandbyDiffers, differing),
             (Topic::SizingDiffers, sized),
@@ -40,6 +44,7 @@ impl AuditHistory {
         let finding = |(topic, text): (_, Option<String>)| Some(AuditFinding::new(topic, &text?));
         let of_servers = scope.members.iter().flat_map(|it| of_server(scope, it));
         scope.audit = of_servers
+            .chain(self.kept_wal.observe(scope))
             .chain(found.into_iter().filter_map(finding))
             .collect();
         self.committers.observe(scope, now);
@@ -52,6 +57,13 @@ impl AuditHistory {
 
 fn audit_of(server: &Server) -> Option<&AuditReport> {
     server.probe.as_ref()?.audit.as_deref()
+}
+
+fn archive_gap(scope: &Scope) -> Option<String> {
+    let file = audit_of(scope.primary_member()?)?.archive_gap.as_ref()?;
+    Some(format!(
+        "The WAL archive lacks {file}, so no backup can be restored to a later time."
+    ))
 }
 
 /// Returns the findings that concern one server alone.
@@ -81,7 +93,13 @@ fn of_server(scope: &Scope, server: &Server) -> Vec<AuditFinding> {
     let checksums = (audit.checksum_failures.as_ref()).map(|it| {
         format!("{name} has read pages with wrong checksums in {it}, so its data is damaged.")
     });
+    let is_unguarded =
+        audit.unguarded_replication.is_some() && scope.commits_wait() && !server.key.nofailover;
+    let logical = is_unguarded.then(|| {
+        format!("With {name} as the primary, logical replication does not wait for the standby.")
+    });
     let found = [
+        (Topic::UnguardedLogicalReplication, logical),
         (Topic::ArchivingStalled, archiving),
         (Topic::LibraryUnloadable, library),
         (Topic::HbaInvalid, hba),
