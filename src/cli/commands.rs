@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 use clap::{Arg, ArgAction, Subcommand, ValueEnum};
 
 use super::appliance::ApplianceArgs;
+use super::archive_wal::ArchiveWalArgs;
 use super::cluster_key::KeyArgs;
 use super::dcs::DcsArgs;
 use super::maintain::MaintainArgs;
@@ -285,6 +286,14 @@ pub(super) enum Command {
          If that is impossible, it prints the reason, and still succeeds. See pg-witness help the-commit-guard.",
     ]))]
     InstallCommitGuard(PatroniFile),
+    /// Archive a WAL file with pgBackRest, without a gap at a failover.
+    #[command(after_help = paragraphs(&[
+        "PostgreSQL runs this command as archive_command, with archive_mode set to always.",
+        "On a primary, the command archives the file, and fails after 60 s, or 10 s if PostgreSQL is stopping or \
+         stopped. On a standby, it archives nothing, and fails while the standby must keep the file. See pg-witness \
+         help archiving-through-a-failover.",
+    ]))]
+    ArchiveWal(ArchiveWalArgs),
     /// End the queries that delay a promotion.
     #[command(after_help = paragraphs(&[
         "Patroni's pre_promote starts this command in the background.",

@@ -13,6 +13,7 @@ use crate::daemon;
 
 mod adopt;
 mod appliance;
+mod archive_wal;
 pub(crate) mod check_config;
 mod check_hold;
 mod checkpoint;
@@ -120,6 +121,7 @@ fn carry_out(command: Command, env: &Env) -> Result<ExitCode, Failure> {
         }
         Command::ClusterKey(args) => cluster_key::main(&args),
         Command::InstallCommitGuard(patroni) => commit_guard::main(&patroni.file),
+        Command::ArchiveWal(args) => archive_wal::main(&args),
         Command::Checkpoint(patroni) => checkpoint::main(&patroni.file),
         Command::Env(patroni) => server_env::main(&patroni.file),
         Command::EndReaders(patroni) => end_readers::main(&patroni.file),

@@ -32,6 +32,7 @@ FORMS = [
     "env missing.yml", "watch-shutdown missing.yml", "replace-host pg2", "replace-host witness=10.77.0.14",
     "end-readers missing.yml", "install-commit-guard missing.yml", "maintain -c missing.yml",
     "wrap-postgres missing.yml", "cluster-key create --proxies-ready", "check-hold missing.yml",
+    "archive-wal missing --pgbackrest-stanza orders --lock-dir missing --patroni missing.yml",
 ]
 OPTIONS = [
     "--json", "--verbose", "--short", "--watch", "--nagios", "--online", "--back", "--write", "--cluster stereo", "--output json",

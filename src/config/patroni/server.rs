@@ -35,6 +35,19 @@ impl PatroniServer {
             data_dir: data_dir.map(PathBuf::from).filter(|it| it.is_absolute()),
         })
     }
+
+    /// Returns `true` if the tags in the configuration at `path` exclude a promotion.
+    pub fn has_nofailover(path: &Path) -> bool {
+        let Ok(file) = PatroniFile::read_any(path) else {
+            return false;
+        };
+        let tag = |name| node(&file, &["tags", name]);
+        match (tag("nofailover"), tag("failover_priority")) {
+            (Some(YamlNode::Bool(nofailover)), _) => *nofailover,
+            (_, Some(YamlNode::Int(Some(priority)))) => *priority <= 0,
+            _ => false,
+        }
+    }
 }
 
 /// The addresses, paths and login with which a command reaches Patroni and PostgreSQL on this host.

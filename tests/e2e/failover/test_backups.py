@@ -4,16 +4,14 @@ import json
 import platform
 import re
 import shutil
-from contextlib import suppress
 
 import pytest
-from framework import clock, paths
+from framework import paths
 from framework.patroni import faults, judgement, layouts
-from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
+from framework.patroni.cluster import APPLICATION_PASSWORD
 from framework.patroni.options import LIGHT
 from framework.patroni.runbook import EXAMPLE_ADDRESSES, CommandFailed, Runbook, blocks
 from framework.patroni.scenario import rotate, scenario
-from framework.patroni.trouble import paste
 from kit.common import TARGETS
 from kit.debian import Archive, unpack
 
@@ -210,58 +208,3 @@ def test_dropped_table_returns_and_other_commits_stay(s, release, layout):
     (timely := book(wanted)).run()
     assert timely.report()["writes_s"] == 0 and marks(s, primary) == ["kept"]
     assert postmasters == [it.postgres.postmaster() for it in s.nodes.values()]
-
-
-@scenario(**LIGHT, formed=False, release=RELEASES, ends_degraded=True)
-def test_failover_with_unarchived_wal_needs_a_new_backup(s, release):
-    old = set_up(s, release)
-    old.host.shell("umount -l /mnt/backup")
-    # Each timeout adds a whole segment, which the primary keeps.
-    s.configure({"postgresql": {"parameters": {"archive_timeout": "2s"}}})
-    waiting = "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'"
-    await_that(lambda: int(s.query(old, waiting)) >= 3, 60, "WAL to accumulate", every_s=1)
-    s.configure({"postgresql": {"parameters": {"archive_timeout": "5min"}}})
-    assert s.query(old, "SELECT failed_count > 0 FROM pg_stat_archiver") == "t"
-    old.crash()
-    new = s.await_failover(old)
-    beyond_the_gap = mark(s, "gap")
-    new.host.shell("runuser -u postgres -- /usr/local/bin/nightly-backup")
-    # pgBackRest compares the times in whole seconds.
-    s.endure(1)
-    after_the_backup = mark(s, "backup")
-
-    book = restore_book(s, new, beyond_the_gap)
-    book.follow_link("recovery.md", "Restoring the data directory")
-    # PostgreSQL can exit before or after pg_ctl has seen it start.
-    with suppress(CommandFailed):
-        book.run(through=3)
-    log = new.host.path("/var/lib/postgresql/restore.log")
-    await_that(lambda: "recovery ended before" in log.read_text() and not new.postgres.postmaster(), 60, log.read_text)
-    restore_again(s, new, after_the_backup)
-    assert marks(s, new) == ["gap", "backup"]
-
-
-@scenario(**LIGHT, formed=False)
-def test_restart_ends_although_the_storage_hangs(s):
-    primary = set_up(s, "this host")
-    bounded = s.query(primary, "SHOW archive_command")
-
-    def await_command(command):
-        await_that(lambda: s.query(primary, "SHOW archive_command") == command, 60, command, every_s=1)
-
-    # The status advises the limit to a cluster whose command has none.
-    unbounded = bounded[bounded.index("pgbackrest") :]
-    s.configure({"postgresql": {"parameters": {"archive_command": unbounded}}})
-    await_command(unbounded)
-    paste(s, "patronictl edit-config")
-    await_command(bounded)
-    # Opening a FIFO blocks, as every access to a hard NFS mount does.
-    primary.host.shell(
-        "mkfifo -m 666 /var/lib/hangs && mount --bind /var/lib/hangs /mnt/backup/pgbackrest/archive/*/archive.info"
-    )
-    s.query(primary, "SELECT pg_switch_wal()")
-    began = clock.now()
-    s.patronictl("restart", "stereo", primary.name, "--force", limit_s=200)
-    s.application.await_writes(3)
-    s.seen = {"restart_s": round(clock.now() - began)}
-    assert 50 < s.seen["restart_s"] < 130

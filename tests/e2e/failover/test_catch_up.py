@@ -8,8 +8,7 @@ import yaml
 from contract import built
 from framework import clock, paths
 from framework.patroni import layouts
-from framework.patroni.administration import README, Clients, await_status, cut_power, shell, sql, status
-from framework.patroni.cluster import await_that
+from framework.patroni.administration import README, Clients, await_status, cut_power, shell
 from framework.patroni.host import PATRONI_CONFIG
 from framework.patroni.options import LIGHT
 from framework.patroni.runbook import Runbook

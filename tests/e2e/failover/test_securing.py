@@ -26,7 +26,7 @@ from .test_encryption import await_new_connections, fail_over_and_rewind, self_s
 from .test_generated import outlast_dcs_outage
 from .test_haproxy import assert_sessions_survive
 from .test_replicas import Replica
-from .test_rolling_upgrade import ORDER, OLDEST, OldestRelease, change_to, install
+from .test_rolling_upgrade import OLDEST, ORDER, OldestRelease, change_to, install
 
 SECURING = ("upgrading.md", "Securing a cluster of 0.9.0")
 UPDATING = ("upgrading.md", "Updating HAProxy")
