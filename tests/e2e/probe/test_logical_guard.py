@@ -18,6 +18,7 @@ TIMEOUTS = "wal_sender_timeout = 3s\nwal_receiver_timeout = 3s"
 #: Longer than a confirmation takes without the guard.
 HOLD_S = 2.5
 WAITING_SENDERS = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'walsender' AND wait_event = 'Extension'"
+WAITING = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'Extension'"
 WORKER = "SELECT pid FROM pg_stat_subscription WHERE relid IS NULL"
 
 
@@ -270,10 +271,11 @@ def test_decoding_on_a_standby_waits_only_after_its_promotion(prepare, major):
 
 
 @pytest.mark.benchmark
+@pytest.mark.timeout(900)
 @pytest.mark.parametrize("table", ["inbound", "outbound"])
 def test_guard_costs_at_most_a_tenth_of_the_throughput(prepare, table):
     """A subscription applies a backlog of small transactions, while the primary commits 200 others a second."""
-    transactions, rounds = 40_000, 7
+    transactions, rounds, waits = 150_000, 9, []
     it = prepare("fsync = on\nlogical_decoding_work_mem = 64MB\nshared_buffers = 64MB")
     source, target = (it.peer, it.primary) if table == "inbound" else (it.primary, it.peer)
     target.subscribe(source, table, "copy_data = off")
@@ -284,7 +286,7 @@ def test_guard_costs_at_most_a_tenth_of_the_throughput(prepare, table):
         it.primary.set("pg_witness.commit_guard", switch)
         target.value(f"TRUNCATE {table}")
         # The lock stops the worker until the backlog is complete.
-        with target.connect() as blocker:
+        with target.connect() as blocker, it.primary.connect() as observer:
             blocker.execute(f"BEGIN; LOCK {table}")
             loop = f"FOR i IN 1..{transactions} LOOP INSERT INTO {table} VALUES (i); COMMIT; END LOOP"
             source.value(f"DO $$BEGIN SET synchronous_commit = off; {loop}; END$$")
@@ -292,7 +294,15 @@ def test_guard_costs_at_most_a_tenth_of_the_throughput(prepare, table):
             blocker.execute("COMMIT")
             began = time.monotonic()
             applied = f"SELECT 1 FROM pg_replication_origin_status WHERE remote_lsn >= '{end}'::pg_lsn - 4096"
-            await_that(lambda: blocker.execute(applied).fetchone(), 120, "the backlog", every_s=0.005)
+
+            def has_applied():
+                if switch == "on":
+                    waits.append(observer.execute(WAITING).fetchone()[0])
+                else:
+                    observer.execute(WAITING)
+                return blocker.execute(applied).fetchone()
+
+            await_that(has_applied, 120, "the backlog", every_s=0.01)
             return transactions / (time.monotonic() - began)
 
     rates = {"on": [], "off": []}
@@ -301,4 +311,5 @@ def test_guard_costs_at_most_a_tenth_of_the_throughput(prepare, table):
             rates[switch].append(round(measure(switch)))
     on, off = (statistics.median(it) for it in rates.values())
     print(f"{table}: {on} transactions/s with the guard, {off} without; {rates}")
+    print(f"share of the time in the guard's wait: {statistics.mean(waits):.1%}")
     assert on >= 0.9 * off
