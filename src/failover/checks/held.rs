@@ -30,9 +30,11 @@ fn diagnosis(scope: &Scope, name: &Name, hold: &Hold) -> Diagnosis {
         "is held, because it may have the only copy of commits that {} lacked in its forced failover",
         Name::from(&*hold.promoted)
     );
-    // Patroni does not rewind the standby of a reverted primary if crash recovery has advanced the latter's position.
+    // Patroni sees no need for a rewind if crash recovery has advanced the position of a reverted primary, or if
+    // the promotion has used the number of the held server's timeline again.
+    let is_reused = scope.timeline().is_some_and(|it| it <= hold.timeline);
     let is_present = scope.members.iter().any(|it| it.name == *name && !it.gone);
-    let action = if hold.is_reverted_primary && is_present {
+    let action = if (hold.is_reverted_primary || is_reused) && is_present {
         scope.patronictl().reinit(&name.to_string())
     } else {
         let kind = ActionKind([

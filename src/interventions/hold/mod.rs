@@ -6,7 +6,7 @@
 //! reverted primary, without any rewind.
 
 use super::commit_mark::config;
-use crate::failover::{Hold, MarkRecord};
+use crate::failover::{Hold, MarkRecord, StoredMark};
 use crate::kv::Store;
 use crate::patroni::recovery::confirmed_primary;
 use crate::patroni::timelines::switchpoint;
@@ -71,13 +71,24 @@ fn has_ended(store: &Store, path: &str, server: &str) -> bool {
             member(store.value(&Key::Leader.at(path))?)?,
         );
         let is_following = own.role() == ReportedRole::Replica && own.replicates() != Some(false);
-        let timeline = primary.timeline().filter(|it| *it > hold.timeline)?;
-        Some(is_following && own.timeline()? == timeline)
+        let timeline = own
+            .timeline()
+            .filter(|it| Some(*it) == primary.timeline())?;
+        // A server from an earlier timeline can be promoted to the number of the mark's.
+        let sync = newer(Key::Sync).and_then(Sync::parse).unwrap_or_default();
+        let is_in_sync = sync.standbys.iter().any(|it| it.is_like(&server.into()));
+        Some(is_following && (timeline > hold.timeline || is_in_sync))
     };
     let promoted_at = newer(Key::History).and_then(|it| switchpoint(it, hold.timeline));
-    newer(Key::Leader) == Some(server)
-        || has_followed() == Some(true)
-        || !hold.is_reverted_primary && promoted_at > Some(hold.lsn)
+    let has_reached_mark = !hold.is_reverted_primary && promoted_at > Some(hold.lsn);
+    // The forced server's claim fails if the held one still has the leader key.
+    let is_later =
+        |it: &StoredMark| it.author == server && (it.timeline, it.lsn) > (hold.timeline, hold.lsn);
+    let leads = newer(Key::Leader) == Some(server)
+        || MarkRecord::read(store, path)
+            .required()
+            .is_some_and(is_later);
+    leads || has_followed() == Some(true) || has_reached_mark
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 use pysyncobj::Value;
 
 use super::*;
-use crate::failover::{MarkAbsence, MarkRefusal, StoredMark};
+use crate::failover::{MarkAbsence, MarkRefusal};
 use crate::probe::mark::{Mark, Shortfall};
 use crate::reactor::Instant;
 
@@ -91,6 +91,11 @@ fn hold_ends_only_when_it_protects_nothing() {
         "hold-pg1",
         r#"{"lsn":5000,"timeline":1,"is_reverted_primary":true}"#,
     );
+    let of_same_timeline = ("hold-pg1", r#"{"lsn":5000,"timeline":2}"#);
+    let (back, named) = (
+        ("members/pg1", &*follower),
+        ("sync", r#"{"leader":"pg2","sync_standby":"pg1"}"#),
+    );
     let (leader, new) = (("leader", "pg2"), ("members/pg2", &*primary));
     let (short, complete) = (("history", "[[1,4000]]"), ("history", "[[1,5040]]"));
     for (keys, expected) in [
@@ -100,8 +105,12 @@ fn hold_ends_only_when_it_protects_nothing() {
         (&[hold, leader, new, ("members/pg1", &primary)], false),
         (&[leader, hold, new, ("members/pg1", &follower)], true),
         (&[("members/pg1", &follower), hold, leader, new], false),
+        (&[of_same_timeline, leader, new, back], false),
+        (&[of_same_timeline, leader, new, named], false),
+        (&[of_same_timeline, leader, new, back, named], true),
         (&[("leader", "pg1"), hold], false),
         (&[hold, ("leader", "pg1")], true),
+        (&[("hold-pg1", r#"{"lsn":4000,"timeline":1}"#)], true),
         (&[hold, complete], true),
         (&[complete, hold], false),
         (&[of_reverted, complete], false),

@@ -12,7 +12,7 @@ from framework.patroni.host import DATA_DIR, SCOPE
 from framework.patroni.node import Node
 from framework.patroni.options import EXISTING, NEWEST, OLDEST, RELEASES
 from framework.patroni.scenario import rotate, scenario
-from framework.patroni.trouble import page
+from framework.patroni.trouble import page, release_holds
 
 FAULTS, ENDS = ["partition", "pause"], ["stop", "kill", "power cut"]
 
@@ -57,6 +57,7 @@ def _pg_ctl(node: Node, action: str) -> None:
 
 
 def _accept_the_loss(s: Cluster) -> None:
+    release_holds(s)
     for application in s.applications():
         application.drop_judged()
 

@@ -23,6 +23,7 @@ from .trouble import (
     cluster,
     offers,
     page,
+    release_holds,
     what_follows,
 )
 from .truth import Result, Status
@@ -275,6 +276,7 @@ class Trial:
             self._note("command", host.name, f"`{command}` does not restore writes: {output}")
         else:
             s.seen["restored"] = True
+            release_holds(s)
 
 
 def _failovers(status: Status) -> list[Status]:

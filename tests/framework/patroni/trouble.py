@@ -2,6 +2,7 @@
 power, and an operator pastes what the status offers. `test_troubles.py` has the table."""
 
 import json
+import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -84,6 +85,14 @@ def await_answer(s: Cluster, answer: str, says: str = "", harmless: Iterable[str
         return bool(told) and "{answer}/{reason}".format(**told["failover"]) == answer and says in text
 
     await_that(is_said, NOTICE_S, lambda: f"the answer {answer}, {says!r}:\n{page(s, 'status.txt')}", every_s=1)
+
+
+def release_holds(s: Cluster) -> None:
+    """Discards the commits that a forced failover has left behind, if a server is held for them."""
+    host = s.witness.host
+    for key in re.findall(r"\S+/hold-\S+", host.shell("pg-witness dcs list", check=False).stdout):
+        s.step(f"operator: delete {key}")
+        host.shell(f"pg-witness dcs delete {key}")
 
 
 def paste(s: Cluster, name: str) -> str:
