@@ -46,8 +46,14 @@ fn diagnosis(scope: &Scope, name: &Name, hold: &Hold) -> Diagnosis {
         let command = format!("pg-witness dcs delete {}", shell_word(&key));
         kind.action(&[&scope.name().to_string(), &name.to_string()], command)
     };
+    let runs = scope.config.catch_up.as_ref();
+    let caution = if runs.is_some_and(|it| !it.is_due(name.raw(), false)) {
+        ""
+    } else {
+        " Keep Patroni stopped there, because that server may lack the wrappers that prevent a rewind."
+    };
     let advice = format!(
-        "To read those commits, follow pg-witness help a-held-server on {name} before you restart it. \
+        "To read those commits, follow pg-witness help a-held-server on {name} before you restart it.{caution} \
          To discard them, run on a server"
     );
     Diagnosis::new(cause, Remedy::running(&advice, action))

@@ -18,7 +18,7 @@ const INFIX: &str = "/hold-";
 pub struct Hold {
     /// Patroni's name of the server that the operator has promoted.
     pub promoted: String,
-    /// Whether that server had committed the abandoned mark itself, and so has returned to an older state.
+    /// Whether the promoted server had committed the abandoned mark itself, and so has returned to an older state.
     pub is_reverted_primary: bool,
     /// The position of that mark.
     pub lsn: u64,

@@ -131,9 +131,9 @@ fn slots(scope: &Scope) -> Option<Note> {
 fn logical_slots(scope: &Scope) -> Option<Note> {
     let recovery = scope.config.recovery;
     (recovery.uses_slots && recovery.has_logical_slots).then(|| {
-        let text = "After a failover, the consumer of a logical slot in Patroni's slots can miss \
-                    changes, and keep changes that the database has lost.";
-        let advice = "Check the consumer after each failover, or use the failover slots of \
+        let text = "The consumer of a logical slot in Patroni's slots can miss changes if a failover \
+                    precedes the standby's copy of that slot.";
+        let advice = "Check the consumer after such a failover, or use the failover slots of \
                       PostgreSQL 17 and later: see pg-witness help patronis-slots";
         note(Topic::LogicalSlots, text, Remedy::new(advice, None))
     })

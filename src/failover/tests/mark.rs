@@ -124,3 +124,26 @@ fn refusal_has_no_effect_once_a_server_leads() {
     case.remembered = |it| refuse(it, &[("b", MarkAbsence::Replaying, 1)]);
     assert_eq!(case.judged().failover.answer, FailoverAnswer::Yes);
 }
+
+#[test]
+fn held_server_is_an_alarm_that_says_if_nothing_enforces_the_hold() {
+    for (record, is_enforced) in [
+        (r#"{"generated": 6}"#, true),
+        (r#"{"generated": 5}"#, false),
+    ] {
+        let mut case = Case::healthy();
+        let ident = r#""postgresql": {"pg_ident": ["patroni_local postgres replicator"]}"#;
+        case.set(
+            "config",
+            format!(r#"{{{ident}, "pg_witness_catch_up": {record}}}"#),
+        );
+        case.remembered = |it| it.holds = vec![("it's".into(), Hold::default())];
+        let assessment = case.judged();
+        let alarm = assessment
+            .alarms()
+            .find(|it| it.is_about(Topic::ServerHeld));
+        let remedy = text(alarm.unwrap().remedy.as_ref());
+        assert_eq!(remedy.contains("Keep Patroni stopped"), !is_enforced);
+        assert!(remedy.ends_with(r"/hold-it'\''s'"), "{remedy}");
+    }
+}

@@ -172,32 +172,32 @@ fn catch_up_script_is_named_until_it_has_run_on_each_server() {
         (MAP, r#"{"servers": {"b": 2}}"#, "0.9.0 a."),
         (
             MAP,
-            r#"{"primary": 5, "servers": {"a": 5, "b": 1}}"#,
+            r#"{"primary": 6, "servers": {"a": 6, "b": 1}}"#,
             "0.9.0 b.",
         ),
         (
             MAP,
-            r#"{"primary": 1, "servers": {"a": 5, "b": 5}}"#,
+            r#"{"primary": 1, "servers": {"a": 6, "b": 6}}"#,
             "0.9.0 a.",
         ),
-        (MAP, r#"{"primary": 2, "servers": {"a": 2, "b": 5}}"#, "a."),
+        (MAP, r#"{"primary": 2, "servers": {"a": 2, "b": 6}}"#, "a."),
         (
             MAP,
-            r#"{"primary": 5, "servers": {"a": 5, "replaced": 2}}"#,
+            r#"{"primary": 6, "servers": {"a": 6, "replaced": 2}}"#,
             "b.",
         ),
         (MAP, r#"{"generated": 2}"#, "a and b."),
         (
             MAP,
-            r#"{"generated": 2, "servers": {"a": 5, "b": 5}}"#,
+            r#"{"generated": 2, "servers": {"a": 6, "b": 6}}"#,
             "a.",
         ),
         (
             MAP,
-            r#"{"generated": 2, "primary": 5, "servers": {"a": 5, "b": 6}}"#,
+            r#"{"generated": 2, "primary": 6, "servers": {"a": 6, "b": 7}}"#,
             "",
         ),
-        (MAP, r#"{"generated": 5}"#, ""),
+        (MAP, r#"{"generated": 6}"#, ""),
         ("admins root postgres", "null", ""),
     ] {
         let mut case = Case::healthy();

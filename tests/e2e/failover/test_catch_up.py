@@ -6,6 +6,7 @@ from itertools import count
 
 import yaml
 from contract import built
+from contract.releases import OLDEST_UPGRADABLE
 from framework import clock, paths
 from framework.patroni import layouts
 from framework.patroni.administration import README, Clients, await_status, cut_power, shell
@@ -16,7 +17,9 @@ from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster, offers
 from kit import deb
 
-from .test_rolling_upgrade import OLDEST, ORDER, OldestRelease, change_to, fail_over_early
+from .test_hold import await_hold, discard, force_outdated_standby
+from .test_mark import accept_loss
+from .test_rolling_upgrade import ORDER, OldestRelease, PreviousRelease, change_to, fail_over_early
 from .test_tablespaces import assert_standby_needs_its_volume, create_tablespace
 
 DIRECTORY = "/usr/share/pg-witness"
@@ -100,11 +103,26 @@ def test_generated_cluster_catches_up_without_a_restart_and_survives_a_downgrade
         assert "keepalives_count" in shell(standby, f"cat /etc/patroni/{tool}")
         assert "PostgreSQL" in shell(standby, f"{path} --version")
 
-    change_to(s, built.program(OLDEST), ORDER)
+    change_to(s, built.program(OLDEST_UPGRADABLE), ORDER)
     create_tablespace(s)
     assert_standby_needs_its_volume(s)
     fail_over_early(s)
     assert s.await_well() and all(map(s.has_commit_guard, s.nodes.values()))
+
+
+@scenario(**LIGHT, addons=(PreviousRelease,))
+def test_cluster_of_the_previous_release_gets_the_wrappers_that_hold_a_server(s):
+    for node in upgrade(s):
+        assert "Kept" not in catch_up(node)
+    assert_repeatable(s)
+    held = force_outdated_standby(s)
+    s.application.await_writes(5)
+    accept_loss(s)
+    held.start()
+    await_hold(s, held)
+    s.endure(12)
+    assert "pg_rewind exit code" not in held.log.read_text()
+    discard(s, held)
 
 
 @scenario(**LIGHT, fast_failover=True, stall_failover=True, addons=(OldestRelease,), formed=False)
@@ -163,7 +181,7 @@ def test_operators_settings_are_kept_and_earlier_steps_are_required(s):
     # This is the record of a cluster that version 0.8.0 has generated.
     s.apply({"pg_witness_catch_up": {"generated": 1, "primary": None, "servers": None}})
     await_status(s, "script of version 0.9.0, .* has yet to run on pg1 and pg2", options="-v")
-    deb_files = built.source(OLDEST) / "src"
+    deb_files = built.source(OLDEST_UPGRADABLE) / "src"
     for node in (primary, standby):
         assert_refused(node, "package of version 0.9.0")
         shell(

@@ -16,7 +16,7 @@ from framework.patroni.scenario import scenario
 from e2e.probe.postgres import majors
 
 from .test_catch_up import catch_up, upgrade
-from .test_rolling_upgrade import PreviousRelease
+from .test_rolling_upgrade import OldestRelease
 from .test_runbooks import reset_system_id, restart_history
 
 
@@ -49,7 +49,7 @@ def test_converted_server_has_the_guard_and_its_own_library_before_and_after_a_r
 
 
 @pytest.mark.skipif(18 not in majors(), reason="PostgreSQL 18 is not installed; run tests/setup pg-upgrade")
-@scenario(**LIGHT, fast_failover=True, stall_failover=True, addons=(PreviousRelease,), formed=False)
+@scenario(**LIGHT, fast_failover=True, stall_failover=True, addons=(OldestRelease,), formed=False)
 def test_guard_that_sessions_load_prevents_neither_a_restore_elsewhere_nor_a_major_upgrade(s):
     """After the catch-up script and until the next start, PostgreSQL's own files name the guard."""
     layouts.start_converted(s)

@@ -1,5 +1,6 @@
 """Seeded random faults. `--faults`, `--episodes`, `--kinds`, `--seed` and `--stalls` choose other schedules."""
 
+import pytest
 from framework.patroni.nemesis import campaign
 from framework.patroni.nemesis.mixed import KINDS, MixedSchedule, mixed_schedules, parse_kinds
 from framework.patroni.nemesis.schedule import Schedule, schedules
@@ -9,6 +10,8 @@ from framework.patroni.subscriptions import Subscriptions
 
 #: This schedule loses commits with `PG_WITNESS_BUG=old-primary-retakes-key`.
 SHORT = Schedule(seed=127, faults=2)
+#: Ten episodes with their comparisons take half of this.
+EPISODES_LIMIT_S = 1800
 
 
 def case(schedule, **keywords):
@@ -29,7 +32,7 @@ def cases(config):
         kinds = parse_kinds(config.getoption("--kinds") or ",".join(KINDS))
         parameters = {"pg_witness.commit_guard": "off"} if config.getoption("--without-commit-guard") else {}
         return [
-            case(it, parameters=parameters, addons=(Subscriptions,))
+            case(it, parameters=parameters, addons=(Subscriptions,), marks=(pytest.mark.timeout(EPISODES_LIMIT_S),))
             for it in mixed_schedules(seed, count, kinds, config.getoption("--stalls"))
         ]
     return [

@@ -10,7 +10,7 @@ from framework.patroni.cluster import await_that
 from framework.patroni.options import Addon
 from framework.patroni.scenario import ANY_ROLE, scenario
 
-PREVIOUS, OLDEST = releases.LATEST, releases.OLDEST_UPGRADABLE
+PREVIOUS = releases.LATEST
 #: The order of upgrading.md.
 ORDER = ("witness", "standby", "primary")
 
@@ -39,7 +39,7 @@ class OldestRelease(PreviousRelease):
 
     @property
     def binary(self):
-        return built.program(OLDEST)
+        return built.program(releases.OLDEST_UPGRADABLE)
 
 
 OLD_CLUSTER = {**README, "addons": (Clients, PreviousRelease)}

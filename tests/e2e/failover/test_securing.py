@@ -8,6 +8,7 @@ from itertools import count
 import pytest
 import yaml
 from contract import built
+from contract.releases import OLDEST_UPGRADABLE
 from framework import clock, paths
 from framework.certificates import Authority
 from framework.patroni import faults, judgement, layouts, services
@@ -26,7 +27,7 @@ from .test_encryption import await_new_connections, fail_over_and_rewind, self_s
 from .test_generated import outlast_dcs_outage
 from .test_haproxy import assert_sessions_survive
 from .test_replicas import Replica
-from .test_rolling_upgrade import OLDEST, ORDER, OldestRelease, change_to, install
+from .test_rolling_upgrade import ORDER, OldestRelease, change_to, install
 
 SECURING = ("upgrading.md", "Securing a cluster of 0.9.0")
 UPDATING = ("upgrading.md", "Updating HAProxy")
@@ -151,7 +152,7 @@ def assert_only_the_servers_have_the_key(s):
 def test_generated_cluster_is_secured_and_survives_a_downgrade(s):
     primary, standby = upgrade(s)
     proxies = s.addon(Proxies)
-    proxies.start_keepalived((built.source(OLDEST) / "src/manual/clients.md").read_text())
+    proxies.start_keepalived((built.source(OLDEST_UPGRADABLE) / "src/manual/clients.md").read_text())
     records = dynamic(s)["postgresql"]["pg_hba"]
     assert all("securing-a-cluster-of-090" in catch_up(it) for it in (primary, standby))
     assert dynamic(s)["postgresql"]["pg_hba"] == records and primary.rest_api_url("").startswith("http:")
@@ -181,7 +182,7 @@ def test_generated_cluster_is_secured_and_survives_a_downgrade(s):
     assert s.await_well() is standby
     print("restart_s", pauses_s(s, began))
 
-    change_to(s, built.program(OLDEST), ORDER)
+    change_to(s, built.program(OLDEST_UPGRADABLE), ORDER)
     cut_power(s)
     await_that(lambda: proxies.holders() == [primary], 30, "the virtual address")
 
@@ -313,7 +314,7 @@ def test_failover_works_after_each_step_of_the_securing(s):
 @scenario(**OLD)
 def test_failsafe_mode_works_and_proxies_refuse_their_last_steps_during_the_securing(s):
     primary, standby = upgrade(s)
-    s.addon(Proxies).start_keepalived((built.source(OLDEST) / "src/manual/clients.md").read_text())
+    s.addon(Proxies).start_keepalived((built.source(OLDEST_UPGRADABLE) / "src/manual/clients.md").read_text())
 
     def assert_refused(section, step):
         files = [s.client_host.path(HAPROXY_FILE), primary.host.path(KEEPALIVED_FILE)]

@@ -9,7 +9,7 @@ set -eu
 cd "$(dirname "$(realpath "$0")")"
 . ./functions.sh
 
-revision=5
+revision=6
 # The first revision in which new-cluster creates the cluster's key.
 key_revision=4
 config=/etc/patroni/config.yml
@@ -133,6 +133,11 @@ update_wrapper() {
 former_wrapper='eval "$(pg-witness env)"
 PGOPTIONS="-c wal_sender_timeout=5min" exec "$PGBIN/pg_basebackup" "$@"'
 
+# is_released_wrapper FILE: the checksums are those of the two wrappers of version 0.10.0.
+is_released_wrapper() {
+    [ "$(grep -v '^#' "$1")" = "$former_wrapper" ] || cksum < "$1" | grep -qE '^(1492515248|3235212882) '
+}
+
 # A session of PostgreSQL 11 cannot set these timeouts.
 update_copy_wrappers() {
     is_wrapped && [ "$(sql -c 'SHOW server_version_num')" -ge 120000 ] || return 0
@@ -140,12 +145,12 @@ update_copy_wrappers() {
         path=/etc/patroni/$tool named=$(value "$own" postgresql.bin_name.$tool)
         is_current=$(copy_wrapper $tool | cmp -s - $path && echo true || echo false)
         if { [ -n "$named" ] && [ "$named" != $path ] && [ "$named" != $wrappers/$tool ]; } ||
-            { [ -e $path ] && ! $is_current && [ "$(grep -v '^#' $path)" != "$former_wrapper" ]; }; then
+            { [ -e $path ] && ! $is_current && ! is_released_wrapper $path; }; then
             kept "your own $tool in bin_name or in /etc/patroni, so a network outage can end it. See pg-witness help dead-connections."
         elif ! $is_current || [ -z "$named" ]; then
             install_copy_wrapper $tool
             [ -n "$named" ] || { require_listed_records; edit_own_file postgresql.bin_name name_tool; }
-            changed "with $path in bin_name, $tool survives a network outage."
+            changed "bin_name names the current wrapper $path."
         fi
     done
 }
