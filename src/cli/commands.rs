@@ -159,8 +159,7 @@ pub(super) enum Command {
         "Run the commands as root on a server. Create the pair once, copy it to the other members, and run install on \
          each in turn until it reports that the member has finished. The command reloads Patroni, restarts nothing, \
          and can be run again after an interruption.",
-        "See pg-witness help changing-the-clusters-key. For a cluster without a key, see pg-witness help \
-         securing-a-cluster-of-090.",
+        "See pg-witness help changing-the-clusters-key.",
     ]))]
     ClusterKey(KeyArgs),
     /// Switch this server's Patroni from raft to etcd3, or back.

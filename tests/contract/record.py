@@ -31,7 +31,7 @@ FORMS = [
     "new-cluster orders pg1=10.77.0.11 pg2=10.77.0.12 witness=10.77.0.13", "checkpoint missing.yml",
     "env missing.yml", "watch-shutdown missing.yml", "replace-host pg2", "replace-host witness=10.77.0.14",
     "end-readers missing.yml", "install-commit-guard missing.yml", "maintain -c missing.yml",
-    "wrap-postgres missing.yml", "cluster-key create --proxies-ready", "check-hold missing.yml",
+    "wrap-postgres missing.yml", "cluster-key create", "check-hold missing.yml",
     "archive-wal missing --pgbackrest-stanza orders --lock-dir missing --patroni missing.yml",
 ]
 OPTIONS = [

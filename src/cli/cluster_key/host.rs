@@ -12,7 +12,7 @@ use std::time::Duration;
 use zeroize::Zeroizing;
 
 use super::progress::Member;
-use super::settings::{REPLICATION, Verification};
+use super::settings::REPLICATION;
 use crate::config::{DEFAULT_PATRONI_FILE, Document, PatroniAccess};
 use crate::reactor::Instant;
 
@@ -124,12 +124,8 @@ impl Server {
         remove(TRIAL_FILE).and(result)
     }
 
-    /// Logs in to a member as a standby would.
-    pub(super) fn try_replication(
-        &self,
-        member: &Member,
-        verification: &Verification,
-    ) -> Result<(), String> {
+    /// Logs in to a member as a standby would that trusts only the certificate in the file `trusted`.
+    pub(super) fn try_replication(&self, member: &Member, trusted: &str) -> Result<(), String> {
         let login = |key| {
             self.file
                 .text(&format!("{REPLICATION}.{key}"))
@@ -141,11 +137,8 @@ impl Server {
             .env("PGPORT", self.access.port.to_string())
             .env("PGUSER", login("username"))
             .env("PGPASSWORD", login("password"))
-            .env("PGSSLMODE", verification.sslmode)
-            .env(
-                "PGSSLROOTCERT",
-                verification.sslrootcert.as_deref().unwrap_or_default(),
-            )
+            .env("PGSSLMODE", "verify-ca")
+            .env("PGSSLROOTCERT", trusted)
             .env("LC_ALL", "C");
         // libpq would otherwise look for certificates in root's home directory.
         psql.env("PGCONNECT_TIMEOUT", "10")
@@ -171,10 +164,6 @@ pub(super) fn read_cluster(port: u16) -> Result<(Document, Vec<Member>), String>
 pub(super) fn apply(change: &str) -> Result<(), String> {
     let words = ["edit-config", "--force", "--quiet", "--apply", "-"];
     retry(|| patronictl(DEFAULT_PATRONI_FILE, &words, change).map(drop))
-}
-
-pub(super) fn reload_pg_witness() -> Result<(), String> {
-    run(Command::new("systemctl").args(["reload", "pg-witness"]), "").map(drop)
 }
 
 fn patronictl(file: &str, words: &[&str], input: &str) -> Result<String, String> {

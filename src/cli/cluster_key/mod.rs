@@ -1,4 +1,4 @@
-//! `pg-witness cluster-key`: gives a running cluster a new key pair, or its first one.
+//! `pg-witness cluster-key`: gives a running cluster a new key pair.
 //!
 //! Each member passes through the stages of `progress` with reloads only, and records them in the dynamic
 //! configuration, which gets the key's fingerprint and never the key. Every run begins with the first stage, and
@@ -6,20 +6,15 @@
 
 use std::path::Path;
 
-use base64::Engine as _;
-use sha2::{Digest as _, Sha256};
-
 use self::host::Server;
 use self::progress::{Member, Progress, STAGES, Stage};
-use self::settings::{BOTH, CURRENT, NEXT, REPLICATION, Verification};
+use self::settings::{BOTH, CURRENT, NEXT, REPLICATION};
 use super::failure::Failure;
-use super::new_cluster::existing::{hba, member};
 use super::new_cluster::key_pair;
-use super::new_cluster::tls::{ISSUER_FILE, OwnCertificate, PATRONI_DIRECTORY};
+use super::new_cluster::tls::PATRONI_DIRECTORY;
 use super::output::print;
 use crate::config::{CONFIG_DIRECTORY, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Document};
-use crate::net::tls::{Issuer, KeyPairFiles, TlsServer, TlsServerFiles};
-use crate::util::json;
+use crate::net::tls::{self, KeyPairFiles, TlsServer, TlsServerFiles};
 use crate::util::text::escaped;
 
 mod host;
@@ -28,8 +23,6 @@ mod records;
 mod settings;
 #[cfg(test)]
 mod tests;
-
-const PG_HBA: &str = "postgresql.pg_hba";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyArgs {
@@ -42,19 +35,29 @@ enum Action {
     /// Write a new pair to /etc/patroni/next.crt and next.key.
     Create,
     /// Adopt that pair, as far as the other members permit.
-    Install {
-        /// Confirm that every HAProxy and keepalived can check the REST API over HTTPS.
-        #[arg(long)]
-        proxies_ready: bool,
-    },
+    Install,
 }
 
 pub(super) fn main(args: &KeyArgs) -> Result<(), Failure> {
-    let result = Server::open().and_then(|server| match args.action {
-        Action::Create => create(&server),
-        Action::Install { proxies_ready } => install(server, proxies_ready),
+    let result = Server::open().and_then(|server| {
+        require_key()?;
+        match args.action {
+            Action::Create => create(&server),
+            Action::Install => install(server),
+        }
     });
     result.map_err(|why| Failure::Failed(Vec::from_iter(why.lines().map(escaped)).join("\n")))
+}
+
+/// Version 0.10.0 writes this file in the last stage of a cluster's first key.
+fn require_key() -> Result<(), String> {
+    if Path::new(CURRENT.certificate).exists() {
+        return Ok(());
+    }
+    Err(format!(
+        "this host has no key to change, because it lacks {}. First secure the cluster with version 0.10.0; see pg-witness help upgrading",
+        CURRENT.certificate
+    ))
 }
 
 fn create(server: &Server) -> Result<(), String> {
@@ -88,19 +91,14 @@ fn copy_from(name: &str) -> String {
     )
 }
 
-fn install(server: Server, are_proxies_ready: bool) -> Result<(), String> {
+fn install(server: Server) -> Result<(), String> {
     let is_next = Path::new(NEXT.certificate).exists();
-    let absent = || {
-        format!(
-            "this host lacks {}. Run pg-witness cluster-key create on one server, and copy the two files to the other",
-            NEXT.certificate
-        )
-    };
-    let certificate =
-        host::read(if is_next { NEXT } else { CURRENT }.certificate).map_err(|_| absent())?;
+    let path = if is_next { NEXT } else { CURRENT }.certificate;
+    let fingerprint = tls::fingerprint(Path::new(path)).map_err(|why| why.to_string())?;
+    let certificate = host::read(path)?;
     let (dynamic, members) = host::read_cluster(server.access.port)?;
     let mut change = Change {
-        fingerprint: fingerprint(&certificate),
+        fingerprint,
         certificate: certificate.to_string(),
         server,
         dynamic,
@@ -115,29 +113,21 @@ fn install(server: Server, are_proxies_ready: bool) -> Result<(), String> {
     }
     let has_finished = change.progress().stage(&change.server.name) == Some(Stage::Requires);
     if !has_finished && !is_next {
-        return Err(absent());
+        return Err(format!(
+            "this host lacks {}. Run pg-witness cluster-key create on one server, and copy the two files to the other",
+            NEXT.certificate
+        ));
     }
     // The record alone does not prove that for a member that was absent.
     let is_current = host::read(CURRENT.certificate).is_ok_and(|it| it == certificate);
     if !has_finished || !is_current || settings::names_interim_file(change.server.file.as_str()) {
-        change.check(are_proxies_ready)?;
+        change.check()?;
         let limit = change.progress().limit(&others);
         for stage in STAGES.into_iter().filter(|it| *it <= limit) {
             change.enter(stage)?;
         }
     }
     change.conclude()
-}
-
-/// Returns the SHA-256 of a certificate in PEM format.
-fn fingerprint(certificate: &str) -> String {
-    let lines = certificate
-        .lines()
-        .map(str::trim)
-        .filter(|it| !it.starts_with('-'));
-    let der = base64::engine::general_purpose::STANDARD.decode(String::from_iter(lines));
-    let digest = Sha256::digest(der.unwrap_or_else(|_| certificate.into()));
-    String::from_iter(digest.iter().map(|it| format!("{it:02x}")))
 }
 
 /// The installation of one key on this member.
@@ -174,15 +164,12 @@ impl Change {
     }
 
     /// Finds the obstacles of all stages before the first one.
-    fn check(&self, are_proxies_ready: bool) -> Result<(), String> {
+    fn check(&self) -> Result<(), String> {
         let Server {
             file, name, access, ..
         } = &self.server;
         if let Some(remedy) = settings::obstacle(file) {
             return Err(format!("{DEFAULT_PATRONI_FILE}: {remedy}"));
-        }
-        if settings::changes_protocol(file) && !are_proxies_ready {
-            return Err("the REST API would change to HTTPS, which the proxies must expect; see pg-witness help securing-a-cluster-of-090".into());
         }
         let servers = self.members.iter().filter(|it| it.is_server);
         if servers.count() < 2 || !self.members.iter().any(|it| it.name == *name) {
@@ -205,12 +192,12 @@ impl Change {
                 ));
             }
         }
-        self.own_certificate().map(drop)
+        Ok(())
     }
 
     fn enter(&mut self, stage: Stage) -> Result<(), String> {
         let is_recorded = self.progress().recorded(&self.server.name) >= Some(stage);
-        let mut file = settings::at(stage, &self.server.file)?;
+        let file = settings::at(stage, &self.server.file)?;
         if stage == Stage::Accepts {
             self.accept_both()?;
         } else if is_recorded && file == self.server.file {
@@ -227,14 +214,8 @@ impl Change {
                 .try_rest_apis(&settings::trial(stage, &self.server.file)?, &peers)?;
             match stage {
                 Stage::Accepts => {}
-                Stage::Presents => {
-                    self.give_postgresql_the_key()?;
-                    file = settings::at(stage, &self.server.file)?;
-                }
-                Stage::Requires => {
-                    self.extract_secrets()?;
-                    file = self.drop_old_key(&file)?;
-                }
+                Stage::Presents => self.present_in_postgresql()?,
+                Stage::Requires => self.drop_old_key()?,
             }
             self.server.configure(file)?;
             print(match stage {
@@ -253,44 +234,25 @@ impl Change {
         // The operator's copies can belong to root.
         self.server.install(NEXT.key, &host::read(NEXT.key)?)?;
         self.server.install(NEXT.certificate, &self.certificate)?;
-        let old = host::read(CURRENT.certificate).unwrap_or_default();
+        let old = host::read(CURRENT.certificate)?;
         let both = format!("{}\n{}", self.certificate.trim_end(), *old);
         self.server.install(BOTH, &both)?;
-        install_for_probe(CURRENT.certificate, &both)
+        install_for_probe(&both)
     }
 
-    /// Applies the rules of a conversion to this member's PostgreSQL.
-    fn own_certificate(&self) -> Result<Option<OwnCertificate>, String> {
-        if settings::postgresql_has_key(&self.server.file) {
-            return Ok(None);
-        }
-        if settings::verifies(&self.server.file, REPLICATION) {
-            return Ok(Some(OwnCertificate::Unverified(
-                "its verification is already set".into(),
-            )));
-        }
-        let host = |is_own: bool| {
-            let mut members = self.members.iter();
-            let found = members
-                .find(|it| (it.name == self.server.name) == is_own && (is_own || it.is_server));
-            found.map_or("", |it| &it.host)
-        };
-        member::own_certificate(&self.server.access, [host(true), host(false)])
-    }
-
-    fn give_postgresql_the_key(&mut self) -> Result<(), String> {
+    /// Changes PostgreSQL's certificate before the other settings of its stage, and reverts that if it fails.
+    fn present_in_postgresql(&mut self) -> Result<(), String> {
         let before = self.server.file.clone();
-        if self.own_certificate()?.is_some() {
+        if !settings::postgresql_has_key(&before) {
             print("Kept: your certificate for PostgreSQL.\n");
             return Ok(());
         }
         self.server
             .configure(settings::with_postgresql_key(&before)?)?;
         let own = self.members.iter().filter(|it| it.name == self.server.name);
-        let pinned = Verification::pinned(NEXT.certificate);
         let check = || {
             own.clone()
-                .try_for_each(|it| self.server.try_replication(it, &pinned))
+                .try_for_each(|it| self.server.try_replication(it, NEXT.certificate))
         };
         host::retry(check).or_else(|why| {
             // PostgreSQL could not start again with settings for TLS that a reload has rejected.
@@ -301,90 +263,20 @@ impl Change {
         })
     }
 
-    /// Replaces the files of the old key, which nothing presents any more. Returns `file` with its logins.
-    fn drop_old_key(&self, file: &Document) -> Result<Document, String> {
-        let is_pinned = settings::is_ours(file, &format!("{REPLICATION}.sslrootcert"));
-        let mut verification = None;
-        if is_pinned {
-            self.try_servers(&Verification::pinned(NEXT.certificate))?;
-        } else if !settings::verifies(file, REPLICATION) {
-            verification = Some(self.choose_verification()?);
+    /// Replaces the files of the old key, which nothing presents any more.
+    fn drop_old_key(&self) -> Result<(), String> {
+        if settings::is_ours(&self.server.file, &format!("{REPLICATION}.sslrootcert")) {
+            let mut servers = self.members.iter().filter(|it| it.is_server);
+            servers
+                .try_for_each(|it| self.server.try_replication(it, NEXT.certificate))
+                .map_err(|why| {
+                    format!("with the new settings, a standby could not log in: {why}")
+                })?;
         }
         self.server.install(CURRENT.key, &host::read(NEXT.key)?)?;
         self.server
             .install(CURRENT.certificate, &self.certificate)?;
-        install_for_probe(CURRENT.certificate, &self.certificate)?;
-        let Some(verification) = verification else {
-            return Ok(file.clone());
-        };
-        verify_in_probe(&verification)?;
-        Ok(settings::with_verification(file, &verification)?)
-    }
-
-    /// Returns the strictest verification that every server passes.
-    fn choose_verification(&self) -> Result<Verification, String> {
-        let full = |path| Verification {
-            sslmode: "verify-full",
-            sslrootcert: Some(path),
-        };
-        let (tried, chosen) = match self.own_certificate()? {
-            None => (
-                Verification::pinned(NEXT.certificate),
-                Verification::pinned(CURRENT.certificate),
-            ),
-            Some(OwnCertificate::Verified(Issuer::Bundle(path))) => {
-                (full(path.clone()), full(path))
-            }
-            Some(OwnCertificate::Verified(Issuer::Pem(text))) => {
-                let path = format!("{PATRONI_DIRECTORY}/{ISSUER_FILE}");
-                self.server.install(&path, &text)?;
-                install_for_probe(&path, &text)?;
-                (full(path.clone()), full(path))
-            }
-            Some(OwnCertificate::Unverified(why)) => return self.without_verification(&why),
-        };
-        match self.try_servers(&tried) {
-            // Any other fault must not select a weaker verification.
-            Err(why) if why.contains("certificate") => self.without_verification(
-                "the servers have certificates of different kinds or issuers",
-            ),
-            result => result.map(|()| chosen),
-        }
-    }
-
-    fn without_verification(&self, why: &str) -> Result<Verification, String> {
-        let unverified = Verification {
-            sslmode: "require",
-            sslrootcert: None,
-        };
-        self.try_servers(&unverified)?;
-        print(&format!(
-            "Note: replication and the checks use sslmode=require, which does not verify PostgreSQL's certificate, because {}.\n",
-            escaped(why)
-        ));
-        Ok(unverified)
-    }
-
-    fn try_servers(&self, verification: &Verification) -> Result<(), String> {
-        let mut servers = self.members.iter().filter(|it| it.is_server);
-        let result = servers.try_for_each(|it| self.server.try_replication(it, verification));
-        result.map_err(|why| format!("with the new settings, a standby could not log in: {why}"))
-    }
-
-    /// Returns the list `pg_hba` of the dynamic configuration without its secrets, and writes those to their files.
-    fn extract_secrets(&self) -> Result<Vec<String>, String> {
-        let mut list = Vec::from_iter(self.dynamic.list(PG_HBA).into_iter().map(String::from));
-        // The files of a conversion and of an earlier key stay in use.
-        let stem = format!("hba-{:.8}", self.fingerprint);
-        for file in hba::extract_secrets(&mut list, &stem) {
-            let path = Path::new(PATRONI_DIRECTORY).join(file.name);
-            self.server.install(&path, &file.text)?;
-            print(&format!(
-                "Note: a secret of pg_hba moves to {}. It was public, so change it afterwards.\n",
-                path.display()
-            ));
-        }
-        Ok(list)
+        install_for_probe(&self.certificate)
     }
 
     /// Does what follows this member's last stage, and what follows that of all members.
@@ -412,15 +304,7 @@ impl Change {
             return Ok(());
         }
         if progress.is_unfinished() {
-            let role = self.server.file.text(&format!("{REPLICATION}.username"));
-            let list = records::with_tls(
-                self.extract_secrets()?,
-                role.unwrap_or_default(),
-                &self.members,
-            );
-            let changed = json::encode(&list).filter(|_| list != self.dynamic.list(PG_HBA));
-            let change = changed.map(|it| format!("postgresql: {{pg_hba: {it}}}"));
-            host::apply(&(progress.completed() + &change.unwrap_or_default()))?;
+            host::apply(&progress.completed())?;
         }
         print("All members have finished, and accept only the new key.\n");
         Ok(())
@@ -442,33 +326,11 @@ impl Change {
     }
 }
 
-/// Returns the path of the copy that pg-witness can read of one of Patroni's files.
-fn for_probe(path: &str) -> String {
-    path.replacen(PATRONI_DIRECTORY, CONFIG_DIRECTORY, 1)
-}
-
-/// A read replica has no pg-witness. The probe reads these files for each connection.
-fn install_for_probe(path: &str, certificates: &str) -> Result<(), String> {
-    let write = |owner| host::write(Path::new(&for_probe(path)), certificates, &owner, 0o644);
+/// Writes the copy of `cluster.crt` that the probe reads for each connection. A read replica has no pg-witness.
+fn install_for_probe(certificates: &str) -> Result<(), String> {
+    let path = CURRENT
+        .certificate
+        .replacen(PATRONI_DIRECTORY, CONFIG_DIRECTORY, 1);
+    let write = |owner| host::write(Path::new(&path), certificates, &owner, 0o644);
     host::metadata(DEFAULT_FILE).map_or(Ok(()), write)
-}
-
-fn verify_in_probe(verification: &Verification) -> Result<(), String> {
-    if !Path::new(DEFAULT_FILE).exists() {
-        return Ok(());
-    }
-    let mut file = host::document(DEFAULT_FILE)?;
-    let sslrootcert = verification.sslrootcert.as_deref().map(for_probe);
-    Verification {
-        sslrootcert,
-        ..*verification
-    }
-    .add_to(&mut file, "probe")?;
-    host::rewrite(DEFAULT_FILE, &file)?;
-    if let Err(why) = host::reload_pg_witness() {
-        print(&format!(
-            "Note: reload pg-witness on this host, which systemctl could not do: {why}\n"
-        ));
-    }
-    Ok(())
 }

@@ -41,54 +41,10 @@ const LOGINS: [&str; 3] = [
     "postgresql.authentication.superuser",
 ];
 
-/// How a client checks PostgreSQL's certificate, in libpq's terms.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Verification {
-    pub(super) sslmode: &'static str,
-    pub(super) sslrootcert: Option<String>,
-}
-
-impl Verification {
-    pub(super) fn pinned(certificate: &str) -> Self {
-        Self {
-            sslmode: "verify-ca",
-            sslrootcert: Some(certificate.into()),
-        }
-    }
-
-    /// Sets both keys in `section`, unless the operator has chosen a verification there.
-    pub(super) fn add_to(&self, file: &mut Document, section: &str) -> Result<(), ConfigError> {
-        if !file.has(section) || verifies(file, section) {
-            return Ok(());
-        }
-        if let Some(path) = &self.sslrootcert {
-            file.set(&format!("{section}.sslrootcert"), &format!("{path:?}"))?;
-        }
-        file.set(&format!("{section}.sslmode"), self.sslmode)
-    }
-}
-
-/// Returns `true` if the login in `section` checks the server's certificate.
-pub(super) fn verifies(file: &Document, section: &str) -> bool {
-    let sslmode = file.text(&format!("{section}.sslmode"));
-    file.has(&format!("{section}.sslrootcert"))
-        || sslmode.is_some_and(|it| it.starts_with("verify"))
-}
-
 /// Returns `true` if `key` names a certificate of the cluster's key pairs.
 pub(super) fn is_ours(file: &Document, key: &str) -> bool {
     let path = file.text(key).unwrap_or_default();
     [CURRENT.certificate, NEXT.certificate, BOTH].contains(&path)
-}
-
-/// Returns `true` if the operator has set up client certificates for the REST API, which then stays as it is.
-pub(super) fn has_own_rest_api(file: &Document) -> bool {
-    let is_own = |key: &&str| file.has(key) && !is_ours(file, key);
-    ["ctl.certfile", "restapi.cafile"].iter().any(is_own)
-}
-
-pub(super) fn changes_protocol(file: &Document) -> bool {
-    !file.has("restapi.certfile") && !has_own_rest_api(file)
 }
 
 pub(super) fn postgresql_has_key(file: &Document) -> bool {
@@ -106,19 +62,12 @@ pub(super) fn obstacle(file: &Document) -> Option<&'static str> {
         "postgresql.use_unix_socket",
         "postgresql.use_unix_socket_repl",
     ];
-    let has_own_certificate = file.has("restapi.certfile") && !is_ours(file, "restapi.certfile");
-    if !sockets.iter().all(|it| file.is_true(it)) {
-        Some(
-            "set use_unix_socket and use_unix_socket_repl in the section postgresql, as new-cluster does",
-        )
-    } else if has_own_certificate && !file.has("ctl.cacert") && !has_own_rest_api(file) {
-        Some("set ctl.cacert to the issuer of restapi.certfile")
-    } else {
-        None
-    }
+    (!sockets.iter().all(|it| file.is_true(it))).then_some(
+        "set use_unix_socket and use_unix_socket_repl in the section postgresql, as new-cluster does",
+    )
 }
 
-/// Returns the file for a stage, without the changes of [`with_postgresql_key`] and [`with_verification`].
+/// Returns the file for a stage. It changes only the settings that name the cluster's key pair.
 pub(super) fn at(stage: Stage, file: &Document) -> Result<Document, ConfigError> {
     match stage {
         Stage::Accepts => named(file, None, BOTH),
@@ -138,22 +87,6 @@ pub(super) fn trial(stage: Stage, file: &Document) -> Result<Document, ConfigErr
 /// Without `presented`, each port keeps its certificate.
 fn named(old: &Document, presented: Option<Pair>, trusted: &str) -> Result<Document, ConfigError> {
     let mut file = old.clone();
-    if !has_own_rest_api(old) {
-        if !old.has("ctl.cacert") || changes_protocol(old) {
-            file.set("ctl.insecure", "true")?;
-            file.set("ctl.cacert", trusted)?;
-        }
-        if !old.has(CTL[0]) {
-            present(&mut file, CTL, NEXT)?;
-        }
-        if presented.is_some() && !old.has("restapi.cafile") {
-            file.set("restapi.verify_client", "optional")?;
-            file.set("restapi.cafile", trusted)?;
-        }
-        if presented.is_some() && changes_protocol(old) {
-            present(&mut file, REST_API, NEXT)?;
-        }
-    }
     for keys in [CTL, REST_API, POSTGRESQL] {
         if let Some(pair) = presented.filter(|_| is_ours(&file, keys[0])) {
             present(&mut file, keys, pair)?;
@@ -185,17 +118,5 @@ fn present(
 pub(super) fn with_postgresql_key(file: &Document) -> Result<Document, ConfigError> {
     let mut file = file.clone();
     present(&mut file, POSTGRESQL, NEXT)?;
-    file.set("postgresql.parameters.ssl", "\"on\"")?;
-    Ok(file)
-}
-
-pub(super) fn with_verification(
-    file: &Document,
-    verification: &Verification,
-) -> Result<Document, ConfigError> {
-    let mut file = file.clone();
-    for login in LOGINS {
-        verification.add_to(&mut file, login)?;
-    }
     Ok(file)
 }

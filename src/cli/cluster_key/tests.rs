@@ -1,18 +1,39 @@
 use super::progress::{Member, Progress, STAGES, Stage};
-use super::settings::{self, CURRENT, Verification};
-use super::{fingerprint, records};
+use super::{records, settings};
 use crate::config::Document;
 
-const LOGINS: &str = "
+const POSTGRESQL: &str = "
 postgresql:
   use_unix_socket: true
   use_unix_socket_repl: true
   parameters:
-    port: 5432
+    ssl_cert_file: /etc/patroni/cluster.crt
+    ssl_key_file: /etc/patroni/cluster.key
   authentication:
     replication:
-      username: replicator
+      sslrootcert: /etc/patroni/cluster.crt
 ";
+
+const REST_API: &str = "
+restapi:
+  certfile: /etc/patroni/cluster.crt
+  keyfile: /etc/patroni/cluster.key
+  cafile: /etc/patroni/cluster.crt
+ctl:
+  certfile: /etc/patroni/cluster.crt
+  keyfile: /etc/patroni/cluster.key
+  cacert: /etc/patroni/cluster.crt";
+
+/// The REST API as with `--tls`.
+const ISSUED_REST_API: &str = "
+restapi:
+  certfile: c
+  keyfile: k
+  cafile: /etc/patroni/cluster.crt
+ctl:
+  certfile: /etc/patroni/cluster.crt
+  keyfile: /etc/patroni/cluster.key
+  cacert: ca";
 
 fn document(text: &str) -> Document {
     Document::parse("file", text).unwrap()
@@ -96,17 +117,9 @@ fn recorded_stage_is_read_back() {
     }
 }
 
-#[test]
-fn fingerprint_ignores_the_line_ends_of_a_copy() {
-    let pem = "-----BEGIN CERTIFICATE-----\nYW\nJj\n-----END CERTIFICATE-----\n";
-    for text in [pem.to_owned(), pem.replace('\n', "\r\n")] {
-        assert!(fingerprint(&text).starts_with("ba7816bf8f01cfea"));
-    }
-}
-
 /// Returns the names of the files in these keys after each stage.
 fn files(rest_api: &str, keys: &[&str]) -> Vec<String> {
-    let mut file = document(&format!("{rest_api}{LOGINS}"));
+    let mut file = document(&format!("{rest_api}{POSTGRESQL}"));
     assert_eq!(settings::obstacle(&file), None);
     Vec::from_iter(STAGES.map(|stage| {
         file = settings::at(stage, &file).unwrap();
@@ -128,17 +141,17 @@ fn rest_api_gets_the_key_in_stages_and_keeps_the_operators_certificates() {
     ];
     for (rest_api, expected) in [
         (
-            "restapi: {listen: a}",
+            REST_API,
             [
-                "next.key both.crt - -",
+                "cluster.key both.crt cluster.key both.crt",
                 "next.key both.crt next.key both.crt",
                 "cluster.key cluster.crt cluster.key cluster.crt",
             ],
         ),
         (
-            "restapi: {certfile: c, keyfile: k}\nctl: {cacert: ca}",
+            ISSUED_REST_API,
             [
-                "next.key ca k -",
+                "cluster.key ca k both.crt",
                 "next.key ca k both.crt",
                 "cluster.key ca k cluster.crt",
             ],
@@ -150,46 +163,17 @@ fn rest_api_gets_the_key_in_stages_and_keeps_the_operators_certificates() {
     ] {
         assert_eq!(files(rest_api, &keys), expected);
     }
-    let unverifiable = document(&format!("restapi: {{certfile: c}}{LOGINS}"));
-    assert!(
-        settings::obstacle(&unverifiable)
-            .unwrap()
-            .contains("ctl.cacert")
-    );
 }
 
 #[test]
 fn change_of_the_key_ends_with_the_former_text() {
-    let mut file =
-        settings::with_postgresql_key(&document(&format!("restapi: {{listen: a}}{LOGINS}")))
-            .unwrap();
-    file = settings::with_verification(&file, &Verification::pinned(CURRENT.certificate)).unwrap();
-    let before = settings::at(Stage::Requires, &file).unwrap();
-    file = before.clone();
+    let before = document(&format!("{REST_API}{POSTGRESQL}"));
+    let mut file = before.clone();
     for (stage, absent) in STAGES.into_iter().zip(["next.", "cluster.", "both."]) {
         file = settings::at(stage, &file).unwrap();
         assert!(!file.as_str().contains(absent), "{}", file.as_str());
     }
     assert_eq!(file.as_str(), before.as_str());
-}
-
-#[test]
-fn only_the_records_of_the_clusters_own_logins_require_tls() {
-    for (record, is_changed) in [
-        ("replication replicator 10.0.1.1/32 md5", true),
-        ("replication replicator samehost md5", true),
-        ("postgres patroni_rewind,write_check fd00::2/128 md5", true),
-        ("postgres pg_witness_probe 10.0.3.9/32 md5", true),
-        ("replication replicator 10.0.9.9/32 md5", false),
-        ("replication replicator 10.0.1.1/24 md5", false),
-        ("replication replicator,backup 10.0.1.1/32 md5", false),
-        ("all all 10.0.1.1/32 md5", false),
-        ("all", false),
-    ] {
-        let list = records::with_tls(vec![format!("host {record}")], "replicator", &members());
-        let kind = if is_changed { "hostssl" } else { "host" };
-        assert_eq!(list, [format!("{kind} {record}")]);
-    }
 }
 
 #[test]

@@ -5,10 +5,10 @@ use zeroize::Zeroizing;
 use super::key_pair::KeyPair;
 
 /// The role in the probe's startup packet. PostgreSQL reserves names that begin with `pg_`.
-pub(in crate::cli) const PROBE_ROLE: &str = "pg_witness_probe";
+pub(super) const PROBE_ROLE: &str = "pg_witness_probe";
 
 /// The role with which the servers run the sync check and the write check.
-pub(in crate::cli) const WRITE_CHECK_ROLE: &str = "write_check";
+pub(super) const WRITE_CHECK_ROLE: &str = "write_check";
 
 /// Exempts the sessions of Patroni, `pg_rewind` and the checks from those defaults of applications that
 /// would break them, and returns a note if it cannot. It keeps existing settings, and can be repeated. Like
@@ -16,7 +16,7 @@ pub(in crate::cli) const WRITE_CHECK_ROLE: &str = "write_check";
 pub(super) const SESSIONS_SQL: &str = include_str!("script/sessions.sql");
 
 /// The role of `pg_rewind`, which would otherwise need the superuser's password.
-pub(in crate::cli) const REWIND_ROLE: &str = "patroni_rewind";
+pub(super) const REWIND_ROLE: &str = "patroni_rewind";
 
 /// The secrets of a cluster, which must need no escaping. The witness host gets only `raft` and
 /// `status_token`.

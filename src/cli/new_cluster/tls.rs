@@ -37,14 +37,14 @@ pub(super) const ISSUED: Identity = Identity {
 };
 
 /// The file with the CA of an operator's own certificate.
-pub(in crate::cli) const ISSUER_FILE: &str = "issuer.crt";
+pub(super) const ISSUER_FILE: &str = "issuer.crt";
 
 /// The files among a cluster's shared keys that pg-witness needs too.
 pub(super) const TRUSTED_BY_PROBE: [&str; 2] = [CLUSTER.trusted, ISSUER_FILE];
 
 /// How the servers verify a certificate of PostgreSQL that the operator provides and renews.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::cli) enum OwnCertificate {
+pub(super) enum OwnCertificate {
     /// With its CA and its name.
     Verified(Issuer),
     /// Not at all, for this reason.

@@ -76,7 +76,7 @@ impl Appliance<'_> {
         self.retire_unconfigured(clusters)?;
         let paths = Vec::from_iter(clusters.iter().filter_map(|it| in_ram(&it.data_dir)));
         let stored = self.resolve(STORED);
-        // Until the next boot, version 0.9.0 leaves a link from `data_dir` to the stored state.
+        // Version 0.9.0 links `data_dir` to the stored state. The link lasts until the next boot, through any updates.
         let is_in_ram = |it: PathBuf| has_state(&it) && !it.starts_with(&stored);
         let mut directories = paths.iter().flat_map(|it| self.resolve(it).canonicalize());
         if directories.any(is_in_ram) {

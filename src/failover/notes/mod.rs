@@ -58,7 +58,7 @@ codes! {
         SharedPartner = "shared-partner",
         /// A member's PySyncObj forgets its vote at a restart.
         OldPysyncobj = "old-pysyncobj",
-        /// A member runs a version of pg-witness before 0.9.0.
+        /// A member runs a version of pg-witness before 0.10.0.
         OldVersion = "old-version",
         /// A server's Patroni can lose synchronous commits.
         OldPatroni = "old-patroni",
@@ -160,7 +160,7 @@ codes! {
         NoShutdownWatch = "no-shutdown-watch",
         /// The package's catch-up script has not run on a server.
         CatchUpDue = "catch-up-due",
-        /// A cluster of version 0.9.0 or earlier does not have the cluster's key yet.
+        /// A cluster from before version 0.10.0 does not have the cluster's key yet.
         NoClusterKey = "no-cluster-key",
         /// Not every member has finished a change of the cluster's key.
         UnfinishedKeyChange = "unfinished-key-change",

@@ -270,7 +270,7 @@ fn catch_up_due(scope: &Scope) -> Option<Note> {
     };
     let is_earlier = |it: &Server| runs.needs_earlier_script(it.name.raw(), scope.is_primary(it));
     if let Some(names) = names_where(&is_earlier) {
-        let text = text("The catch-up script of version 0.9.0", names);
+        let text = text("The catch-up script of version 0.10.0", names);
         let advice =
             "Take it from the package of that version: see pg-witness help the-catch-up-script";
         return Some(note(Topic::CatchUpDue, text, advice.into()));
@@ -299,7 +299,7 @@ fn cluster_key(scope: &Scope) -> Option<Note> {
     if runs.lacks_key {
         let text = "The servers do not yet verify each other with the cluster's key, so another host can obtain \
                     the password of Patroni's REST API.";
-        let advice = "See pg-witness help securing-a-cluster-of-090";
+        let advice = "Secure the cluster with version 0.10.0: see pg-witness help upgrading";
         return Some(note(Topic::NoClusterKey, text, advice.into()));
     }
     runs.is_changing_key.then(|| {

@@ -7,7 +7,7 @@ const SECOND: Duration = Duration::from_secs(1);
 pub(super) fn with_etcd3(case: &mut Case) {
     for (at, member) in case.raft.members.iter_mut().enumerate() {
         let role = if at < 2 { " (etcd3)" } else { "" };
-        member.version = Some(format!("pg-witness 0.9.0{role}"));
+        member.version = Some(format!("pg-witness 0.10.0{role}"));
     }
 }
 

@@ -53,7 +53,7 @@ impl Timeline {
         case.remembered = |scope| scope.key_versions = Some(VERSIONS);
         for (index, member) in case.raft.members.iter_mut().enumerate() {
             let role = if index < 2 { " (etcd3)" } else { "" };
-            member.version = Some(format!("pg-witness 0.9.0{role}"));
+            member.version = Some(format!("pg-witness 0.10.0{role}"));
             member.this = index == self.this;
         }
         case.raft.etcd3 = (self.this < 2).then(|| Etcd3Clients {

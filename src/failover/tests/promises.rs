@@ -398,7 +398,7 @@ fn standby_without_its_pg_witness_is_advised_to_start_it() {
     case.age("members/b", 20, 10);
     case.rest_api("b", |_| ());
     case.unlink("10.0.0.2:5010");
-    case.raft.members[0].version = Some("pg-witness 0.9.0 (etcd3)".into());
+    case.raft.members[0].version = Some("pg-witness 0.10.0 (etcd3)".into());
     let remedy = case.judged().failover.remedy.unwrap();
     assert!(
         remedy.advice.starts_with("Start pg-witness on b"),

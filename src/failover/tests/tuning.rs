@@ -167,41 +167,45 @@ fn only_logical_slots_that_patroni_copies_are_noted() {
 fn catch_up_script_is_named_until_it_has_run_on_each_server() {
     const MAP: &str = "patroni_local postgres replicator";
     for (map, record, expected) in [
-        (MAP, "null", "0.9.0 a and b."),
-        (MAP, r#"{"generated": 1, "servers": [2]}"#, "0.9.0 a and b."),
-        (MAP, r#"{"servers": {"b": 2}}"#, "0.9.0 a."),
+        (MAP, "null", "0.10.0 a and b."),
         (
             MAP,
-            r#"{"primary": 6, "servers": {"a": 6, "b": 1}}"#,
-            "0.9.0 b.",
+            r#"{"generated": 4, "servers": [5]}"#,
+            "0.10.0 a and b.",
+        ),
+        (MAP, r#"{"servers": {"b": 5}}"#, "0.10.0 a."),
+        (
+            MAP,
+            r#"{"primary": 6, "servers": {"a": 6, "b": 4}}"#,
+            "0.10.0 b.",
         ),
         (
             MAP,
-            r#"{"primary": 1, "servers": {"a": 6, "b": 6}}"#,
-            "0.9.0 a.",
+            r#"{"primary": 4, "servers": {"a": 6, "b": 6}}"#,
+            "0.10.0 a.",
         ),
-        (MAP, r#"{"primary": 2, "servers": {"a": 2, "b": 6}}"#, "a."),
+        (MAP, r#"{"primary": 5, "servers": {"a": 5, "b": 6}}"#, "a."),
         (
             MAP,
-            r#"{"primary": 6, "servers": {"a": 6, "replaced": 2}}"#,
+            r#"{"primary": 6, "servers": {"a": 6, "replaced": 5}}"#,
             "b.",
         ),
-        (MAP, r#"{"generated": 2}"#, "a and b."),
+        (MAP, r#"{"generated": 5}"#, "a and b."),
         (
             MAP,
-            r#"{"generated": 2, "servers": {"a": 6, "b": 6}}"#,
+            r#"{"generated": 5, "servers": {"a": 6, "b": 6}}"#,
             "a.",
         ),
         (
             MAP,
-            r#"{"generated": 2, "primary": 6, "servers": {"a": 6, "b": 7}}"#,
+            r#"{"generated": 5, "primary": 6, "servers": {"a": 6, "b": 7}}"#,
             "",
         ),
         (MAP, r#"{"generated": 6}"#, ""),
         ("admins root postgres", "null", ""),
     ] {
         let mut case = Case::healthy();
-        case.raft.members[0].version = Some("pg-witness 0.9.0 (etcd3)".into());
+        case.raft.members[0].version = Some("pg-witness 0.10.0 (etcd3)".into());
         let config = format!(
             r#"{{"pg_witness_catch_up": {record}, "postgresql": {{"pg_ident": ["{map}"]}}}}"#
         );
@@ -209,7 +213,7 @@ fn catch_up_script_is_named_until_it_has_run_on_each_server() {
         let notes = case.judged().notes;
         let note = notes.iter().find(|it| it.is_about(Topic::CatchUpDue));
         let names = note.map(|it| match it.text.split_once(" run on ").unwrap() {
-            (script, names) if script.contains("0.9.0") => format!("0.9.0 {names}"),
+            (script, names) if script.contains("0.10.0") => format!("0.10.0 {names}"),
             (_, names) => names.into(),
         });
         assert_eq!(names.unwrap_or_default(), expected, "{config}");
@@ -238,7 +242,7 @@ fn runbook_of_the_key_is_named_until_all_members_have_finished() {
         ("admins root postgres", "null", None),
     ] {
         let mut case = Case::healthy();
-        case.raft.members[0].version = Some("pg-witness 0.9.0 (etcd3)".into());
+        case.raft.members[0].version = Some("pg-witness 0.10.0 (etcd3)".into());
         let config = format!(
             r#"{{"pg_witness_catch_up": {record}, "postgresql": {{"pg_ident": ["{map}"]}}}}"#
         );
@@ -336,9 +340,9 @@ fn rewind_slot_is_stuck_if_it_stays_far_behind_a_current_standby() {
 #[test]
 fn member_before_the_floor_is_an_alarm() {
     for (version, is_old) in [
-        ("0.8.0 (etcd3)", true),
-        ("0.9.0", false),
-        ("0.10.0 (etcd3)", false),
+        ("0.9.0 (etcd3)", true),
+        ("0.10.0", false),
+        ("0.11.0 (etcd3)", false),
     ] {
         let mut case = Case::healthy();
         case.raft.members[0].version = Some(format!("pg-witness {version}"));

@@ -22,7 +22,7 @@ use std::{fmt, io};
 pub(super) use backend::TlsSession;
 #[cfg(feature = "test-hooks")]
 pub use backend::check_certificates;
-pub use backend::{clear_peer_warnings, examine, peer_warnings};
+pub use backend::{clear_peer_warnings, examine, fingerprint, peer_warnings};
 pub use server::{CertificateExpiry, HandshakeQueue, TlsServer};
 
 use crate::util::limits::{CERTIFICATE_NAME_BYTES_MAX, TLS_HANDSHAKE_TIME_MAX};

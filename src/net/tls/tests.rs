@@ -158,6 +158,25 @@ fn client_needs_a_certificate_of_the_ca_or_the_key_of_the_server() {
 
 #[test]
 #[ignore = "needs the openssl command"]
+fn fingerprint_is_that_of_openssl_and_needs_a_certificate() {
+    let pki = TestPki::new();
+    pki.run("openssl x509 -in root.crt -outform DER | sha256sum | head -c 64 > digest");
+    let digest = std::fs::read_to_string(pki.path("digest")).unwrap();
+    for (script, expected) in [
+        ("cat root.crt", Some(&digest)),
+        ("sed 's/$/\\r/' root.crt", Some(&digest)),
+        ("sed 2d root.crt", None),
+        ("head -n 4 root.crt", None),
+        ("cat root.key", None),
+    ] {
+        pki.run(&format!("{script} > copy.crt"));
+        let found = fingerprint(&pki.path("copy.crt")).ok();
+        assert_eq!(found.as_ref(), expected, "{script}");
+    }
+}
+
+#[test]
+#[ignore = "needs the openssl command"]
 fn pem_files_are_read_as_people_have_them() {
     let pki = TestPki::new();
     pki.issue("a", "root", "pg1", NAMED);

@@ -17,8 +17,8 @@ pub const NEXT_KEY: &str = "next_key";
 /// The revision of the settings that `new-cluster` writes, and that the script adds.
 pub const REVISION: u64 = 6;
 
-/// The revision of version 0.9.0. The script has only the later steps.
-const BASE_REVISION: u64 = 2;
+/// The revision of version 0.10.0. The script has only the later steps.
+const BASE_REVISION: u64 = 5;
 
 /// The first revision in which `new-cluster` creates the cluster's key.
 const KEY_REVISION: u64 = 4;
@@ -65,7 +65,7 @@ impl CatchUpRuns {
         is_pending(self.revision_of(server)) || is_primary && is_pending(self.primary)
     }
 
-    /// Returns `true` if the script of version 0.9.0 must run on this server first. Some of its steps need
+    /// Returns `true` if the script of version 0.10.0 must run on this server first. Some of its steps need
     /// a primary. Once both servers have run it, a replacement gets the settings with its files.
     pub fn needs_earlier_script(&self, server: &str, is_primary: bool) -> bool {
         let finished = self.servers.iter().filter(|it| it.1 >= BASE_REVISION);

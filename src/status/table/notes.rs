@@ -16,7 +16,7 @@ const SUMMARIES: [(NoteReason, &str); 14] = [
     (Cluster(Topic::CatchUpDue), "run the catch-up script"),
     (
         Cluster(Topic::NoClusterKey),
-        "see pg-witness help securing-a-cluster-of-090",
+        "secure the cluster with 0.10.0",
     ),
     (Cluster(Topic::WalSenderTimeout), TUNE),
     (Cluster(Topic::LagLimit), TUNE),

@@ -178,4 +178,4 @@ pub const BURST_END_TIME: Duration = Duration::from_secs(10);
 pub const CLOCK_SKEW_MS_MAX: i64 = 5_000;
 
 /// The oldest version of another member, or of an appliance's OS image, with which this version works.
-pub const OLDEST_VERSION: &str = "0.9.0";
+pub const OLDEST_VERSION: &str = "0.10.0";

@@ -11,7 +11,7 @@ use crate::cli::new_cluster::host::NewHost;
 use crate::cli::new_cluster::tls::{OwnCertificate, can_match_names};
 use crate::net::tls::{Issuer, ServerCertificate};
 
-/// The certificates that Debian and version 0.9.0 create for each host.
+/// The certificates that Debian and a `new-cluster` before version 0.10.0 create for each host.
 const PLACEHOLDERS: [&str; 2] = [
     "/etc/ssl/certs/ssl-cert-snakeoil.pem",
     "/etc/patroni/self-signed.crt",

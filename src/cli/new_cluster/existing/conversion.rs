@@ -21,6 +21,6 @@ pub(in crate::cli::new_cluster) fn convert(
             server.required_paths.remove(facts.setting(name));
         }
     }
-    server.hba_secrets = hba::extract_secrets(&mut server.pg_hba, "hba");
+    server.hba_secrets = hba::extract_secrets(&mut server.pg_hba);
     Ok(cluster.with_database(server, own_certificate))
 }

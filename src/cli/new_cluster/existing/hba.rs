@@ -12,13 +12,13 @@ const SECRET_NAMES: [&str; 2] = ["passw", "secret"];
 
 /// One option of a record, which each server keeps in a file of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::cli) struct SecretFile {
-    pub(in crate::cli) name: String,
-    pub(in crate::cli) text: Zeroizing<String>,
+pub(in crate::cli::new_cluster) struct SecretFile {
+    pub(in crate::cli::new_cluster) name: String,
+    pub(in crate::cli::new_cluster) text: Zeroizing<String>,
 }
 
-/// Replaces each secret in `records` by a reference to one of the returned files, whose names begin with `stem`.
-pub(in crate::cli) fn extract_secrets(records: &mut [String], stem: &str) -> Vec<SecretFile> {
+/// Replaces each secret in `records` by a reference to one of the returned files.
+pub(super) fn extract_secrets(records: &mut [String]) -> Vec<SecretFile> {
     let mut files: Vec<SecretFile> = Vec::new();
     for record in records.iter_mut().filter(|it| mentions_secret(it)) {
         // The rest of the line is dropped, because a comment can contain a former secret.
@@ -38,7 +38,7 @@ pub(in crate::cli) fn extract_secrets(records: &mut [String], stem: &str) -> Vec
             let space = if token.ends_with('\\') { " " } else { "" };
             let text = Zeroizing::new(format!("{token}{space}\n"));
             let known = files.iter().position(|it| it.text == text);
-            let name = format!("{stem}-{}.secret", known.unwrap_or(files.len()) + 1);
+            let name = format!("hba-{}.secret", known.unwrap_or(files.len()) + 1);
             public += &format!("@{PATRONI_DIRECTORY}/{name}");
             files.extend(known.is_none().then_some(SecretFile { name, text }));
         }
@@ -94,7 +94,7 @@ mod tests {
         ] {
             let record = |options| format!("host secrets all all ldap {options}");
             let mut records = [record(options), record(options)];
-            let files = extract_secrets(&mut records, "hba");
+            let files = extract_secrets(&mut records);
             let expected = record(&public.replace('@', FIRST));
             assert_eq!(records, [expected.clone(), expected]);
             assert_eq!(
@@ -112,7 +112,7 @@ mod tests {
             "local all all peer # radiussecrets=a",
         ]
         .map(String::from);
-        assert!(extract_secrets(&mut records, "hba").is_empty());
+        assert!(extract_secrets(&mut records).is_empty());
         assert_eq!(
             records,
             [

@@ -191,11 +191,7 @@ pub(in crate::cli::new_cluster) fn read(file: &str) -> Result<String, String> {
 }
 
 /// Connects as Patroni will: as `postgres`, over the Unix socket, and without a password.
-pub(super) fn psql(
-    variables: &[(&str, &str)],
-    database: &str,
-    query: &str,
-) -> Result<String, String> {
+fn psql(variables: &[(&str, &str)], database: &str, query: &str) -> Result<String, String> {
     if !rustix::process::geteuid().is_root() {
         return Err("this command reads PostgreSQL's files; run it as root".into());
     }

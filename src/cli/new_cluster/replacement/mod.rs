@@ -24,7 +24,8 @@ mod instructions;
 mod scripts;
 pub(super) mod survey;
 
-/// The certificates and keys that a successor gets from the survivor. A cluster of version 0.9.0 can have the last two.
+/// The certificates and keys that a successor gets from the survivor. PostgreSQL can still present the
+/// last two in a cluster from before version 0.10.0, also after that version has secured it.
 const SHARED_KEYS: [&str; 5] = [
     ISSUER_FILE,
     CLUSTER.certificate,

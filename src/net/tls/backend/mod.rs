@@ -39,6 +39,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 #[cfg(feature = "test-hooks")]
 pub use fuzzing::check_certificates;
 pub use issuer::examine;
+pub use pem::fingerprint;
 pub use review::{check_client_certificate, review_ca_file};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;

@@ -8,6 +8,7 @@ use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
+use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::x509::X509;
@@ -36,6 +37,19 @@ pub fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, TlsErro
         } else {
             DAMAGED
         },
+    ))
+}
+
+/// Returns the SHA-256 of a file's first certificate, in hexadecimal.
+///
+/// # Errors
+/// The file cannot be read, or does not begin with a valid certificate.
+pub fn fingerprint(file: &Path) -> Result<String, TlsError> {
+    let found = certificates(file)?;
+    let first = found.first().filter(|it| X509::parse(it).is_some());
+    let digest = Sha256::digest(first.ok_or_else(|| unusable(file, DAMAGED))?);
+    Ok(String::from_iter(
+        digest.iter().map(|it| format!("{it:02x}")),
     ))
 }
 
