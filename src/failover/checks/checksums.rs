@@ -2,14 +2,8 @@
 //! those pages.
 
 use super::rejoining;
-use crate::failover::{Remedy, Scope, Server, Topic};
+use crate::failover::{Remedy, Scope, Server};
 use crate::patroni::{Name, SyncMode};
-
-/// Returns `true` if any member's audit has found failures on the server.
-pub fn has_failures(scope: &Scope, server: &Name) -> bool {
-    let findings = scope.audit_findings(Topic::ChecksumFailures);
-    findings.iter().any(|it| it.server.as_ref() == Some(server))
-}
 
 /// Returns the step towards replacing the data of `damaged`, if another server without failures runs.
 pub fn remedy(scope: &Scope, damaged: &Name) -> Option<Remedy> {
@@ -18,13 +12,13 @@ pub fn remedy(scope: &Scope, damaged: &Name) -> Option<Remedy> {
     if primary != damaged {
         let standby = scope.replicas().find(|it| it.name == *damaged)?;
         let copy = rejoining::new_copy(scope, standby, "Then replace its data");
-        return (!has_failures(scope, primary)).then_some(copy?.after(&repair));
+        return (!scope.has_checksum_failures(primary)).then_some(copy?.after(&repair));
     }
     let is_eligible =
         |it: &Server| it.is_in_sync() || scope.config.synchronous_mode == SyncMode::Off;
     let mut standbys = scope.replicas().filter(|it| !it.stale && it.is_running());
     let name = &standbys
-        .find(|it| is_eligible(it) && !has_failures(scope, &it.name))?
+        .find(|it| is_eligible(it) && !scope.has_checksum_failures(&it.name))?
         .name;
     let advice = format!(
         "{name} may have the only good copy of those pages, so keep its data. Switch over to it, and then \

@@ -3,7 +3,7 @@
 //! Patroni reports neither a failed rewind nor missing WAL, and many other faults look the same from
 //! outside. One rule therefore covers them all, and the standby's own log decides.
 
-use super::{checksums, disowned, held, reverted, write_check};
+use super::{disowned, held, reverted, write_check};
 use crate::config::Commands;
 use crate::failover::{Diagnosis, Level, Note, Remedy, Scope, Server, Symptom, Topic, Verdict};
 use crate::util::format::{capital, ms, seconds};
@@ -42,7 +42,7 @@ pub fn new_copy(scope: &Scope, server: &Server, advice: &str) -> Option<Remedy> 
     }
     let (name, primary) = (&server.name, scope.primary_member()?);
     let source = &primary.name;
-    let hazard = if checksums::has_failures(scope, source) {
+    let hazard = if scope.has_checksum_failures(source) {
         format!(
             "{name} may have the only good copy of the pages that are damaged on {source}: first see \
              pg-witness help checksum-failures"

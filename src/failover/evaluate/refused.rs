@@ -1,10 +1,20 @@
 //! The verdict while the leader key is free, and a server is refused it for lack of the mark.
 
-use super::vacancy::forced_failover;
-use crate::failover::checks::eligibility::may_race;
+use crate::config::RemedyAction;
+use crate::failover::checks::eligibility::{is_listed, may_race};
 use crate::failover::checks::mark;
 use crate::failover::{Diagnosis, MarkAbsence, Remedy, Scope, Server, Verdict, VerdictReason};
 use crate::patroni::Name;
+use crate::patroni::release::{PatroniRelease, has};
+
+/// Returns the command that promotes a server whatever it lacks.
+pub(super) fn forced_failover(scope: &Scope, server: &Server) -> RemedyAction {
+    if is_listed(scope, server) || has(server.key.release, PatroniRelease::FORCED_FAILOVER) {
+        scope.patronictl().force_failover(&server.name.to_string())
+    } else {
+        scope.patronictl().end_synchronous_mode()
+    }
+}
 
 /// Returns the verdict if a server is refused. `vacancy` is the observation, without a full stop.
 pub(super) fn verdict(scope: &Scope, vacancy: &str) -> Option<Verdict> {

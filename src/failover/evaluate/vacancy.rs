@@ -4,12 +4,10 @@ use std::time::Duration;
 
 use super::candidates::nobody;
 use super::refused;
-use crate::config::RemedyAction;
 use crate::failover::checks::eligibility::{is_listed, local_bar, may_race};
 use crate::failover::checks::{mark, write_check};
 use crate::failover::standbys::{Standby, Standbys};
 use crate::failover::{CheckName, Diagnosis, Remedy, Scope, Server, Verdict, VerdictReason};
-use crate::patroni::release::{PatroniRelease, has};
 use crate::patroni::{Name, State};
 use crate::util::format::{bytes, lsn, ms, seconds};
 
@@ -353,7 +351,7 @@ fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> (Diagnosis,
         _ => "the commits after the primary's last report".into(),
     };
     let name = &standby.name;
-    let action = forced_failover(scope, standby);
+    let action = refused::forced_failover(scope, standby);
     if scope.has_every_commit(standby) && !mark::is_behind(scope, standby) {
         let advice = format!(
             "Commits waited for {name}, so no loss of a synchronous commit is expected. To promote {name} and discard {loss}, run on {name}"
@@ -370,15 +368,6 @@ fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> (Diagnosis,
     match repair {
         Some(_) => (Diagnosis::new(cause, forced.after(&restart)), None),
         None => (Diagnosis::new(cause, restart), Some(forced)),
-    }
-}
-
-/// Returns the command that promotes a server whatever it lacks.
-pub(super) fn forced_failover(scope: &Scope, server: &Server) -> RemedyAction {
-    if is_listed(scope, server) || has(server.key.release, PatroniRelease::FORCED_FAILOVER) {
-        scope.patronictl().force_failover(&server.name.to_string())
-    } else {
-        scope.patronictl().end_synchronous_mode()
     }
 }
 

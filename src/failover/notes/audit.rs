@@ -1,9 +1,8 @@
 //! The notes about the findings of the audit, whichever member has made them.
 
-use crate::config::{ActionKind, DEFAULT_PATRONI_FILE, RemedyAction};
 use crate::failover::checks::checksums;
 use crate::failover::{AuditFinding, Level, Note, Remedy, Scope, Topic};
-use crate::util::text::shell_word;
+use crate::patroni::Name;
 
 /// The topics of the audit, each with its level and remedy.
 const TOPICS: [(Topic, Level, &str); 12] = [
@@ -78,6 +77,12 @@ const TOPICS: [(Topic, Level, &str); 12] = [
 ];
 
 impl Scope {
+    /// Returns `true` if any member's audit has found checksum failures on the server.
+    pub fn has_checksum_failures(&self, server: &Name) -> bool {
+        let findings = self.audit_findings(Topic::ChecksumFailures);
+        findings.iter().any(|it| it.server.as_ref() == Some(server))
+    }
+
     /// Returns the findings on a topic: for each server that of this member, or else that of another member.
     pub fn audit_findings(&self, topic: Topic) -> Vec<&AuditFinding> {
         let shared = self.shared.iter().flat_map(|(_, it)| &it.audit);
@@ -108,7 +113,9 @@ impl Scope {
                 let remedy = match (topic, &found.server) {
                     (Topic::ChecksumFailures, Some(server)) => checksums::remedy(self, server),
                     (Topic::LogicalSlotAtRisk, _) => {
-                        Some(Remedy::running(advice, accept_loss(self, &found.text)))
+                        let slots = found.text.split(", ");
+let setting = self.config.disposable_slots.setting_with(slots);
+Some(Remedy::running(advice, self.patronictl().accept_slot_loss(&setting)))
                     }
                     _ => None,
                 };
@@ -121,22 +128,6 @@ impl Scope {
             })
         })
     }
-}
-
-/// Returns the command that adds a list of slots to the disposable ones.
-fn accept_loss(scope: &Scope, slots: &str) -> RemedyAction {
-    let kind = ActionKind([
-        "patronictl edit-config",
-        "The consumer of a logical slot can copy its data again after a failover.",
-        "No alarm reports that a failover would lose the slot.",
-    ]);
-    let setting = (scope.config.disposable_slots).setting_with(slots.split(", "));
-    let command = format!(
-        "patronictl -c {} edit-config --force --quiet -s {}",
-        shell_word(scope.patronictl().file.unwrap_or(DEFAULT_PATRONI_FILE)),
-        shell_word(&setting)
-    );
-    kind.action(&[&scope.name().to_string(), &setting], command)
 }
 
 /// Returns `true` if the audit finds this topic.

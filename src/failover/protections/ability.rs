@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::{Protection, commit_guard};
+use super::{Ability, Protection, commit_guard};
 use crate::failover::arming::{ArmingState, shared};
 use crate::failover::checks::sync_check;
 use crate::failover::observations::symptoms;
@@ -19,15 +19,6 @@ use crate::probe::write_check::{WriteReport, WriteState};
 const OLD_PATRONI: &str = "the servers need Patroni 3.3.7, or 4.0.6 or later";
 const UPGRADE_PATRONI: &str =
     "Upgrade Patroni, the standby first: see pg-witness help upgrading/patroni";
-
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Ability {
-    /// The protection can act, or is turned off.
-    Able,
-    /// The obstacle passes automatically or has an alarm of its own, or this host cannot know.
-    Undecided,
-    Unable(Diagnosis),
-}
 
 pub(super) fn of_each(facts: &Facts, assessed: &ScopeAssessment) -> [(Protection, Ability); 6] {
     let (raft, wall) = (&facts.raft, UNIX_EPOCH + Duration::from_secs(facts.clock_s));

@@ -1,7 +1,7 @@
 //! Decides whether the commit guard can act: each server that can be the primary must have loaded it, and
 //! in a way that covers its logical replication.
 
-use super::ability::Ability;
+use super::Ability;
 use crate::config::ActionKind;
 use crate::failover::{Diagnosis, Remedy, Scope, ScopeAssessment, Topic};
 use crate::patroni::Name;

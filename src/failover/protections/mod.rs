@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use self::ability::Ability;
 use super::{Diagnosis, Facts, Level, Note, Patronictl, ScopeAssessment, Topic};
 use crate::patroni::Name;
 use crate::reactor::Instant;
@@ -21,6 +20,15 @@ pub(super) use self::logical_slots::SlotTimers;
 
 /// The time for which a protection may be unable to act.
 const LAPSE_TIME: Duration = Duration::from_secs(300);
+
+#[derive(Debug, PartialEq, Eq)]
+enum Ability {
+    /// The protection can act, or is turned off.
+    Able,
+    /// The obstacle passes automatically or has an alarm of its own, or this host cannot know.
+    Undecided,
+    Unable(Diagnosis),
+}
 
 /// An option that shortens an outage or prevents the loss of commits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -244,6 +244,13 @@ impl Patronictl<'_> {
         self.edit_config(&[["-s", &shell_word(&setting)]], [helps, costs])
     }
 
+    /// Applies `setting`, which lists the logical slots that a failover may lose.
+    pub fn accept_slot_loss(self, setting: &str) -> RemedyAction {
+        let helps = "The consumer of a logical slot can copy its data again after a failover.";
+        let costs = "No alarm reports that a failover would lose the slot.";
+        self.edit_config(&[["-s", &shell_word(setting)]], [helps, costs])
+    }
+
     /// Puts a time limit before pgBackRest in `archive_command`.
     pub fn limit_archiver(self) -> RemedyAction {
         let kind = ActionKind([

@@ -1,9 +1,8 @@
 //! The facts that `inspect` has read from a running server. Pure.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Component, Path, PathBuf};
 
-use super::references;
 use crate::net::tls::{ServerCertificate, TlsError};
 
 /// The query for the whole server.
@@ -92,9 +91,7 @@ impl Facts {
     /// Returns the file in a setting, which can be relative to the data directory.
     pub(super) fn path(&self, name: &str) -> String {
         let neighbour = Path::new(self.setting("data_directory")).join("PG_VERSION");
-        references::beside(&neighbour, self.setting(name))
-            .display()
-            .to_string()
+        beside(&neighbour, self.setting(name)).display().to_string()
     }
 
     /// Returns the directory in which Patroni deletes and creates a separate `pg_wal`.
@@ -111,4 +108,17 @@ impl Facts {
         let mut names = paths.filter_map(|it| it.rsplit('/').next());
         names.find(|it| it.starts_with("postgres") && it.ends_with(".service"))
     }
+}
+
+/// Resolves a path that is relative to the directory of `file`.
+pub(super) fn beside(file: &Path, relative: &str) -> PathBuf {
+    let mut path = file.with_file_name("");
+    for component in Path::new(relative).components() {
+        match component {
+            Component::ParentDir => drop(path.pop()),
+            Component::CurDir => {}
+            other => path.push(other),
+        }
+    }
+    path
 }

@@ -2,9 +2,9 @@
 //! results are candidates, of which `inspect` keeps those that exist.
 
 use std::collections::BTreeSet;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
-use super::facts::Facts;
+use super::facts::{Facts, beside};
 
 /// PostgreSQL or Patroni creates the paths in these settings.
 const CREATED: [&str; 3] = [
@@ -40,19 +40,6 @@ pub(super) fn included(file: &Path, text: &str) -> Vec<PathBuf> {
         }
     }
     paths
-}
-
-/// Resolves a path that is relative to the directory of `file`.
-pub(super) fn beside(file: &Path, relative: &str) -> PathBuf {
-    let mut path = file.with_file_name("");
-    for component in Path::new(relative).components() {
-        match component {
-            Component::ParentDir => drop(path.pop()),
-            Component::CurDir => {}
-            other => path.push(other),
-        }
-    }
-    path
 }
 
 /// Returns the lines that are not comments. Like PostgreSQL, this joins continued lines first. A tab
