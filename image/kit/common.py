@@ -63,7 +63,7 @@ def versions():
 
 def version():
     """Of pg-witness itself."""
-    return tomllib.loads((ROOT / "Cargo.toml").read_text())["package"]["version"]
+    return tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
 
 def commit():

@@ -72,7 +72,7 @@ def with_folder(folder: Path, path: str) -> str:
 
 def builds(path: str) -> bool:
     """Whether `cargo` and a `rustc` that is new enough run with this PATH."""
-    wanted = tomllib.loads((ROOT / "Cargo.toml").read_text())["package"]["rust-version"]
+    wanted = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["rust-version"]
     environment = {**os.environ, "PATH": path}
     found = []
     for program in ("cargo", "rustc"):

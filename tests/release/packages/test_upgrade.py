@@ -1,7 +1,7 @@
 """From the package of the latest release to today's and back, as a user does it."""
 
 import re
-import tomllib
+import subprocess
 
 import pytest
 from contract import built, releases
@@ -34,7 +34,7 @@ def change_to(package, debian, cluster, *options):
 
 def test_the_vote_outlives_an_upgrade_and_the_way_back(engine, today, tmp_path):
     release = releases.LATEST
-    version = tomllib.loads((built.source(release) / "Cargo.toml").read_text())["package"]["version"]
+    version = subprocess.check_output([built.program(release), "--version"], text=True).split()[1]
     old = releases.package(built.source(release), built.program(release), version, tmp_path)
     with Debian(engine, "debian") as debian, Cluster(tmp_path, password="secret") as cluster:
         apt_install(debian, old)
