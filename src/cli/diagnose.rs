@@ -83,7 +83,7 @@ fn bundle(look: &QueryArgs, now: &str, env: &Env) -> String {
     };
     text += &match query::ask(&place, "GET", ABOUT) {
         // Parts already.
-        Ok(answer) => String::from_utf8_lossy(&answer.body).into_owned(),
+        Ok(answer) => String::from_utf8_lossy_owned(answer.body),
         Err(failure) if look.url.is_some() => part(ABOUT, &failure.to_string()),
         Err(failure) => part(ABOUT, &failure.to_string()) + &here(look, env),
     };

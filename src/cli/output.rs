@@ -43,16 +43,10 @@ pub(super) fn replace_file(path: &Path, content: &[u8], mode: u32) -> io::Result
 
 /// Returns `value` as one line of JSON. Characters that could harm a terminal are written as escapes.
 pub(super) fn json(value: &impl Serialize) -> String {
-    let mut buffer = vec![0; 4 << 10];
-    // The only error is a full buffer.
-    let length = loop {
-        match serde_json_core::to_slice(value, &mut buffer) {
-            Ok(length) => break length,
-            Err(_) => buffer.resize(buffer.len().saturating_mul(2), 0),
-        }
-    };
-    let mut line = String::with_capacity(length);
-    for c in String::from_utf8_lossy(buffer.get(..length).unwrap_or_default()).chars() {
+    // Only a map whose keys are not strings can fail, and no output has one.
+    let text = serde_json::to_string(value).unwrap_or_default();
+    let mut line = String::with_capacity(text.len());
+    for c in text.chars() {
         if is_harmful(c) {
             line.extend(
                 c.encode_utf16(&mut [0; 2])

@@ -100,7 +100,7 @@ pub async fn fetch(config: UpdateConfig) {
             let get = async |name: &str| download(&folder.join(name), PROGRAM_BYTES_MAX).await;
             let found = async {
                 let signature = get(&format!("{name}.minisig")).await?;
-                let signature = String::from_utf8_lossy(&signature).into_owned();
+                let signature = String::from_utf8_lossy_owned(signature);
                 match is_wanted(&signature) {
                     true => Ok(Some((signature, get(&name).await?))),
                     false => Ok::<_, std::io::Error>(None),

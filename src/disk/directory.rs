@@ -1,12 +1,9 @@
 //! A cluster's folder: file names, the lock, and the folders inside it that hold state
 //! set aside. Moves whole files and reads none; only an older copy that was set aside is replaced.
 
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
-
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
 
 use super::DiskError;
 use super::storage::{Lock, Storage};
@@ -45,9 +42,7 @@ pub(super) fn take_lock(storage: &dyn Storage, dir: &Path) -> Result<Box<dyn Sen
 /// Whether a running process holds the folder. False if that cannot be found out.
 pub fn is_in_use(dir: &Path) -> bool {
     let file = File::open(dir.join(LOCK));
-    file.is_ok_and(|file| {
-        flock(&file, FlockOperation::NonBlockingLockShared) == Err(Errno::WOULDBLOCK)
-    })
+    file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
 /// Returns `true` if `directory` contains a log or a vote.

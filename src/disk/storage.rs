@@ -93,7 +93,7 @@ impl Drop for HeldLock {
     fn drop(&mut self) {
         // To close it is not enough: a child process that is just being started has it open
         // too, until its program begins.
-        let _ = rustix::fs::flock(&self.0, rustix::fs::FlockOperation::Unlock);
+        let _ = self.0.unlock();
     }
 }
 
@@ -162,7 +162,6 @@ impl Storage for RealStorage {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Lock> {
-        use rustix::fs::{FlockOperation, flock};
         let mut file = fs::OpenOptions::new()
             .read(true)
             .write(true)
@@ -170,7 +169,7 @@ impl Storage for RealStorage {
             .truncate(false)
             .mode(FILE_MODE)
             .open(path)?;
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+        match file.try_lock() {
             Ok(()) => {
                 // Only for the operator: the lock is `flock`, not this text, for which a full disk
                 // may have no room.
@@ -178,12 +177,12 @@ impl Storage for RealStorage {
                 let _ = file.write_all(std::process::id().to_string().as_bytes());
                 Ok(Lock::Taken(Box::new(HeldLock(file))))
             }
-            Err(rustix::io::Errno::WOULDBLOCK) => {
+            Err(fs::TryLockError::WouldBlock) => {
                 let mut text = String::new();
                 let read = file.take(16).read_to_string(&mut text);
                 Ok(Lock::Held(read.ok().and_then(|_| text.trim().parse().ok())))
             }
-            Err(errno) => Err(errno.into()),
+            Err(fs::TryLockError::Error(error)) => Err(error),
         }
     }
 
@@ -309,8 +308,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("lock");
         let held = fs::File::create(&path).unwrap();
-        let exclusive = rustix::fs::FlockOperation::NonBlockingLockExclusive;
-        rustix::fs::flock(&held, exclusive).unwrap();
+        held.try_lock().unwrap();
         // As a child process has it between its fork and its program.
         let inherited = held.try_clone().unwrap();
         let storage = RealStorage;

@@ -15,7 +15,7 @@ impl Driver {
             .worker
             .read_records(&self.config.data_dir.join(FILE), 1);
         let saved = read.await.ok().and_then(|it| it.whole.into_iter().next());
-        let mut marker = saved.map(|it| String::from_utf8_lossy(&it).into_owned());
+        let mut marker = saved.map(String::from_utf8_lossy_owned);
         if let Some(digest) = &self.config.replaced_password
             && marker.as_ref().is_none_or(|it| !it.starts_with(digest))
         {

@@ -87,7 +87,7 @@ impl Block {
     fn read(&self) -> io::Result<String> {
         let mut bytes = vec![0; self.length];
         File::open(&self.file)?.read_exact_at(&mut bytes, self.offset)?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+        Ok(String::from_utf8_lossy_owned(bytes))
     }
 
     fn write(&self, changes: &[(&str, &str)]) -> io::Result<()> {

@@ -172,7 +172,7 @@ fn read(file: &Path, bytes_max: usize) -> String {
     let read =
         std::fs::File::open(file).and_then(|file| file.take(bytes_max).read_to_end(&mut bytes));
     match read {
-        Ok(_) => String::from_utf8_lossy(&bytes).into_owned(),
+        Ok(_) => String::from_utf8_lossy_owned(bytes),
         Err(_) => String::new(),
     }
 }

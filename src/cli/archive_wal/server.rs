@@ -121,7 +121,7 @@ impl<'a> Server<'a> {
         }
         let file = self.wal_dir.join(history_file(timeline));
         let text = fs::read(&file).map_err(|it| format!("cannot read {}: {it}", file.display()))?;
-        Ok(String::from_utf8_lossy(&text).into())
+        Ok(String::from_utf8_lossy_owned(text))
     }
 
     /// Hands a file to the archiver again. Returns `false` if this server does not have it.

@@ -45,7 +45,7 @@ pub(super) fn completions(shell: Shell) -> String {
             });
         let mut script = Vec::new();
         generate(generator, &mut definition, "pg-witness", &mut script);
-        String::from_utf8_lossy(&script).into()
+        String::from_utf8_lossy_owned(script)
     }
     match shell {
         // clap_complete 4.6 spells a program's hyphen in two ways, so that no command would be completed.

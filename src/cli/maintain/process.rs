@@ -155,7 +155,7 @@ fn copy(mut from: impl Read, to: Stream) -> String {
         tail.extend_from_slice(bytes);
         tail.drain(..tail.len().saturating_sub(TAIL_BYTES));
     }
-    String::from_utf8_lossy(&tail).into()
+    String::from_utf8_lossy_owned(tail)
 }
 
 /// Returns the answer of `systemctl` to a question such as `is-active`. It is no without systemd.

@@ -165,7 +165,7 @@ fn look_on(view: View, look: &QueryArgs, env: &Env) -> Result<ExitCode, QueryFai
         }
         let text = match answer {
             Ok(answer) => {
-                String::from_utf8_lossy(&answer.body).into_owned()
+                String::from_utf8_lossy_owned(answer.body)
                     + &quoted_errors(view, look, &place).unwrap_or_default()
             }
             Err(failure) => format!("{}\n", Failure::from(failure)),

@@ -128,7 +128,7 @@ impl LogicalSenders {
 /// Returns the postmaster and the text of `postmaster.pid`. A single-user server writes a negative ID.
 fn read_lock_file(file: &Path) -> Result<Option<(Pid, String)>, String> {
     let text = match fs::read(file) {
-        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        Ok(bytes) => String::from_utf8_lossy_owned(bytes),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => {
             let file = file.display();

@@ -107,7 +107,7 @@ fn entries(directory: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {
 
 fn read(pid: i32, name: &str) -> Option<String> {
     let bytes = fs::read(path(pid, name)).ok()?;
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+    Some(String::from_utf8_lossy_owned(bytes))
 }
 
 fn path(pid: i32, name: &str) -> PathBuf {

@@ -107,7 +107,7 @@ impl SavedFiles {
                 .read_to_end(&mut bytes)
         });
         let files = Self {
-            text: String::from_utf8_lossy(&bytes).into_owned(),
+            text: String::from_utf8_lossy_owned(bytes),
             markers: markers.collect(),
         };
         (

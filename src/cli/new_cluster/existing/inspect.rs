@@ -219,7 +219,7 @@ fn run(command: &mut Command) -> Result<String, String> {
     let output = command.stdin(Stdio::null()).output();
     let output = output.map_err(|error| format!("cannot run {name}; is it installed? {error}"))?;
     if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into());
+        return Ok(String::from_utf8_lossy_owned(output.stdout));
     }
     let error = String::from_utf8_lossy(&output.stderr);
     Err(escaped(error.lines().next().unwrap_or_default()))

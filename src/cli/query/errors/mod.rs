@@ -149,5 +149,5 @@ fn output(program: &str, arguments: &[&str]) -> String {
             .map(|it| it.take(LOG_BYTES_MAX).read_to_end(&mut bytes));
         let _ = child.wait();
     }
-    String::from_utf8_lossy(&bytes).into()
+    String::from_utf8_lossy_owned(bytes)
 }
