@@ -144,6 +144,8 @@ impl Reconciliation {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::raft::epoch::{EpochId, EpochTerm};
 
@@ -301,6 +303,6 @@ mod tests {
         assert_eq!(beyond, Finding::Nothing);
         let (prev, last) = (entry(4, 3, b"x"), entry(5, 3, b"y"));
         let other = seen.observe_snapshot(&log, TERM, [&prev, &last]);
-        assert!(matches!(other, Finding::Contradicts(_)), "{other:?}");
+        assert_matches!(other, Finding::Contradicts(_), "{other:?}");
     }
 }

@@ -2,6 +2,7 @@
 //! meaning. The vectors were recorded from pysyncobj 0.3.11, 0.3.14, 0.3.16 and
 //! 0.3.17 with Patroni 3.0.2 to 4.1.5.
 
+use std::assert_matches;
 use std::fs;
 use std::sync::Arc;
 
@@ -130,17 +131,15 @@ fn judge_message(name: &str, value: &Value) {
             assert!(members[0].leader && !members[1].leader && members[1].connected);
         }
         "request_vote" => {
-            assert!(matches!(message(), Message::RequestVote { term, last }
-                if term.get() == 2 && last.index.get() == 1 && last.term.get() == 0));
+            assert_matches!(message(), Message::RequestVote { term, last }
+                if term.get() == 2 && last.index.get() == 1 && last.term.get() == 0);
         }
         "response_vote" => {
-            assert!(matches!(message(), Message::ResponseVote { term } if term.get() == 2));
+            assert_matches!(message(), Message::ResponseVote { term } if term.get() == 2);
         }
         "append_heartbeat" => {
-            assert!(
-                matches!(body(), AppendBody::Entries { prev: Some(prev), entries }
-                if prev.index.get() == 2 && prev.term.get() == 1 && entries.is_empty())
-            );
+            assert_matches!(body(), AppendBody::Entries { prev: Some(prev), entries }
+                if prev.index.get() == 2 && prev.term.get() == 1 && entries.is_empty());
         }
         "append_one" | "append_many" => {
             let AppendBody::Entries { entries, .. } = body() else {
@@ -150,30 +149,30 @@ fn judge_message(name: &str, value: &Value) {
             assert_eq!(entries.len() > 1, name == "append_many");
         }
         "append_prev_none" => {
-            assert!(matches!(body(), AppendBody::Entries { prev: None, .. }));
+            assert_matches!(body(), AppendBody::Entries { prev: None, .. });
         }
         "append_transmission_start" => {
-            assert!(matches!(body(), AppendBody::Fragment {
-                part: FragmentPart::Start, data, .. } if data[..] == *b"\x80\x02C-demo"));
+            assert_matches!(body(), AppendBody::Fragment {
+                part: FragmentPart::Start, data, .. } if data[..] == *b"\x80\x02C-demo");
         }
         "append_serialized_first" => {
-            assert!(matches!(body(), AppendBody::Snapshot(Some(chunk))
-                if chunk.first && !chunk.last && chunk.data[..] == *b"\x1f\x8b\x08\x00\xff"));
+            assert_matches!(body(), AppendBody::Snapshot(Some(chunk))
+                if chunk.first && !chunk.last && chunk.data[..] == *b"\x1f\x8b\x08\x00\xff");
         }
         "append_serialized_last" => {
-            assert!(matches!(body(), AppendBody::Snapshot(Some(chunk))
-                if !chunk.first && chunk.last && chunk.data.is_empty()));
+            assert_matches!(body(), AppendBody::Snapshot(Some(chunk))
+                if !chunk.first && chunk.last && chunk.data.is_empty());
         }
         "append_serialized_none" | "append_serialized_false" => {
-            assert!(matches!(body(), AppendBody::Snapshot(None)));
+            assert_matches!(body(), AppendBody::Snapshot(None));
         }
         "next_node_idx_ok" => {
-            assert!(matches!(message(), Message::NextNodeIdx(reply)
-                if reply.next == 5 && !reply.reset && reply.success));
+            assert_matches!(message(), Message::NextNodeIdx(reply)
+                if reply.next == 5 && !reply.reset && reply.success);
         }
         "next_node_idx_reset" => {
-            assert!(matches!(message(), Message::NextNodeIdx(reply)
-                if reply.next == 2 && reply.reset && !reply.success));
+            assert_matches!(message(), Message::NextNodeIdx(reply)
+                if reply.next == 2 && reply.reset && !reply.success);
         }
         "apply_command" | "apply_command_noreply" => {
             let Message::ApplyCommand {
@@ -183,19 +182,19 @@ fn judge_message(name: &str, value: &Value) {
             else {
                 panic!("{name}")
             };
-            assert!(matches!(Command::parse(&command), Command::Regular(_)));
+            assert_matches!(Command::parse(&command), Command::Regular(_));
             assert_eq!(request_id.is_some(), name == "apply_command");
         }
         "apply_command_response_ok" => {
-            assert!(matches!(message(), Message::ApplyCommandResponse {
-                request_id: 1, outcome: ApplyOutcome::Appended(id) } if id.index.get() == 3));
+            assert_matches!(message(), Message::ApplyCommandResponse {
+                request_id: 1, outcome: ApplyOutcome::Appended(id) } if id.index.get() == 3);
         }
         "apply_command_response_err" => {
-            assert!(matches!(message(), Message::ApplyCommandResponse {
-                request_id: 1, outcome: ApplyOutcome::Refused(error) } if error.code() == 4));
+            assert_matches!(message(), Message::ApplyCommandResponse {
+                request_id: 1, outcome: ApplyOutcome::Refused(error) } if error.code() == 4);
         }
         "timeout_now" => {
-            assert!(matches!(message(), Message::TimeoutNow { term } if term.get() == 2));
+            assert_matches!(message(), Message::TimeoutNow { term } if term.get() == 2);
         }
         other => panic!("no expectation for {other}"),
     }

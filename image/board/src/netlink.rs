@@ -340,6 +340,8 @@ impl LinkEvents {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -376,7 +378,7 @@ mod tests {
         let netlink = Netlink::open().unwrap();
         let nobody = u32::MAX >> 1;
         let refused = netlink.switch_on(nobody).unwrap_err();
-        assert!(matches!(refused.raw_os_error(), Some(1 | 19)), "{refused}");
+        assert_matches!(refused.raw_os_error(), Some(1 | 19), "{refused}");
         let ip = "fd00::9".parse().unwrap();
         assert!(netlink.remove_address(nobody, ip, 64).is_err());
         assert!(

@@ -1,5 +1,7 @@
 //! Command lines and what they mean.
 
+use std::assert_matches;
+
 use super::commands::Shell;
 use super::configured::with_cluster;
 use super::help::lookup::HelpTopic;
@@ -157,8 +159,8 @@ fn takes_the_controllers_arguments_under_its_name() {
         "patroni_raft_controller (pg-witness {})\n",
         env!("CARGO_PKG_VERSION")
     );
-    assert!(matches!(parsed(&["--version"]), Ok(Command::Print(it)) if it == version));
-    assert!(matches!(parsed(&["-h"]), Ok(Command::Print(_))));
+    assert_matches!(parsed(&["--version"]), Ok(Command::Print(it)) if it == version);
+    assert_matches!(parsed(&["-h"]), Ok(Command::Print(_)));
     assert!(parsed(&["a", "b"]).is_err() && parsed(&["--config", "a"]).is_err());
 }
 
@@ -173,10 +175,8 @@ fn the_help_fits_a_terminal_and_is_the_same_for_each_spelling() {
     let helps = commands::all().map(|command| {
         let text = help::text(&HelpTopic::Command(command));
         let printed = parsed(&format!("{} --help", command.get_name()));
-        assert!(
-            matches!(printed, Ok(Command::Print(it)) if it == text),
-            "{text}"
-        );
+        assert_matches!(printed, Ok(Command::Print(it)) if it == text,
+            "{text}");
         text
     });
     for text in helps.chain([overview]) {

@@ -170,6 +170,8 @@ pub fn page() -> super::HttpConfig {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::config::Place;
     use crate::config::schema::keys;
@@ -200,10 +202,10 @@ mod tests {
         let config = crate::config::load(&source, &env).unwrap();
         let machine = config.appliance.unwrap();
         assert_eq!(machine.hostname, "witness-c");
-        assert!(matches!(
+        assert_matches!(
             (machine.ipv4, machine.ipv6),
             (Addressing::Static { .. }, Addressing::Static { .. })
-        ));
+        );
         assert_eq!(config.http.unwrap().listen, page().listen);
     }
 
@@ -233,7 +235,7 @@ mod tests {
         .collect();
         let config = read(&mut top, &env).unwrap().unwrap();
         assert_eq!(config.hostname, "from-the-kernel");
-        assert!(matches!(config.ipv4, Addressing::Static { prefix: 24, .. }));
+        assert_matches!(config.ipv4, Addressing::Static { prefix: 24, .. });
         assert_eq!(
             config.ntp,
             Ntp::Servers(vec!["10.0.3.1".into(), "10.0.3.2".into()])

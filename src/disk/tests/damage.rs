@@ -2,6 +2,7 @@
 //! swapped, written by a newer version or another program. Recovery never panics, never
 //! returns an older state as the current one, and always names the damage.
 
+use std::assert_matches;
 use std::path::PathBuf;
 
 use rand::rngs::SmallRng;
@@ -174,7 +175,7 @@ fn nonsense_never_panics() {
                     assert!(image.entries.starts_with(&found.entries));
                 }
             },
-            Err(error) => assert!(matches!(error, DiskError::NewerFormat { .. }), "{error}"),
+            Err(error) => assert_matches!(error, DiskError::NewerFormat { .. }, "{error}"),
         }
     }
 }
@@ -188,16 +189,12 @@ fn amnesia_outlives_a_crash() {
     files[1].fill(0xee);
     let sim = disk_with(&files);
     let recovered = open(&sim).unwrap();
-    assert!(
-        matches!(&recovered.condition, Condition::Damaged { what, set_aside }
-        if what.contains("log-a") && set_aside.ends_with("damaged-1"))
-    );
+    assert_matches!(&recovered.condition, Condition::Damaged { what, set_aside }
+        if what.contains("log-a") && set_aside.ends_with("damaged-1"));
     sim.power_cut();
     let (mut cluster, recovered) = Cluster::open(sim.storage(), Rig::folder(), |_| Ok(())).unwrap();
-    assert!(
-        matches!(&recovered.condition, Condition::SetAside { folder }
-        if folder.ends_with("damaged-1"))
-    );
+    assert_matches!(&recovered.condition, Condition::SetAside { folder }
+        if folder.ends_with("damaged-1"));
     assert_eq!(
         recovered.hard_state.unwrap().voter_status,
         VoterStatus::Recovering
@@ -335,7 +332,7 @@ fn what_would_lose_entries_is_refused() {
         let before = rig.latest().clone();
         ask(&mut rig);
         assert!(!rig.settle());
-        assert!(matches!(rig.failure(), Some(DiskError::Order { .. })));
+        assert_matches!(rig.failure(), Some(DiskError::Order { .. }));
         let recovered = {
             rig.forget();
             open(&rig.sim).unwrap()

@@ -1,6 +1,7 @@
 //! Space and write costs: the cost of a commit, a full disk, a log without checkpoints,
 //! shared syncs.
 
+use std::assert_matches;
 use std::path::PathBuf;
 
 use rustix::io::Errno;
@@ -185,7 +186,7 @@ fn a_full_log_on_a_full_disk_recovers() {
         n += 1;
         rig.append(vec![entry(n, 1, &[1; 300])], n);
     }
-    assert!(matches!(rig.failure(), Some(DiskError::Full { .. })));
+    assert_matches!(rig.failure(), Some(DiskError::Full { .. }));
     assert!(n > 30);
     rig.open().unwrap().unwrap();
     let last = rig.latest().last();

@@ -1,5 +1,7 @@
 //! The commands of a transfer in every order with the primary's writes. S26 (fast failover), S29 (stall failover).
 
+use std::assert_matches;
+
 use super::*;
 use crate::interventions::fast_failover::tests::plan;
 use crate::kv::{Change, SpeculativeStore, call_of};
@@ -170,10 +172,7 @@ fn defeated_attempt_is_repeated_without_a_new_settling_period() {
         release_records::find(&store.0, 90.0),
         Some((FailoverCause::StalledDisk, STALLED))
     );
-    assert!(matches!(
-        field(&store, "leader", "expire"),
-        Some(Value::Float(110.0))
-    ));
+    assert_matches!(field(&store, "leader", "expire"), Some(Value::Float(110.0)));
     assert!(field(&store, "leader", "lease").is_none());
 }
 

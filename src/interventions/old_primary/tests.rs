@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use pysyncobj::Value;
 
 use super::Claim::{Acquisition, Unconditional, Update};
@@ -67,7 +69,7 @@ fn update_is_undecidable_if_a_snapshot_hides_the_holder() {
     for claim in [Update, Unconditional] {
         assert_eq!(unknown(claim, &[INITIALIZE, STATUS]), Ruling::Undecidable);
         let refused = unknown(claim, &[INITIALIZE, SYNCHRONOUS, ONLY_NEW]);
-        assert!(matches!(refused, Ruling::Refuse(_)), "{refused:?}");
+        assert_matches!(refused, Ruling::Refuse(_), "{refused:?}");
         // The store was reset while Patroni was running.
         assert_eq!(unknown(claim, &[]), Ruling::Allow);
     }

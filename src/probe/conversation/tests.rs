@@ -1,5 +1,7 @@
 //! Exchanges with scripted servers, with the bytes arriving one by one and all at once.
 
+use std::assert_matches;
+
 use super::*;
 
 fn message(tag: u8, body: &[u8]) -> Vec<u8> {
@@ -121,10 +123,7 @@ fn an_error_is_kept_with_its_code_and_text() {
     assert_eq!((&*kept.severity, &*kept.sqlstate), ("FATAL", "57P03"));
     assert_eq!(&*kept.message, "the database system is starting up");
     let no_fork = b"Ecould not fork new process for connection: no memory\n\0";
-    assert!(matches!(
-        answer(no_fork, false),
-        Some(ProbeAnswer::NotAccepting(_))
-    ));
+    assert_matches!(answer(no_fork, false), Some(ProbeAnswer::NotAccepting(_)));
 }
 
 #[test]
@@ -198,10 +197,10 @@ fn bytes_without_end_are_not_read_to_their_end() {
 fn errors_behind_the_authentication_count() {
     let reserved = error("53300", "remaining connection slots are reserved");
     let full = [request(0, b""), reserved].concat();
-    assert!(matches!(
+    assert_matches!(
         answer(&full, true),
         Some(ProbeAnswer::TooManyConnections(_))
-    ));
+    );
     let unknown = [request(0, b""), error("3D000", "no such database")].concat();
     assert!(answer(&unknown, true).unwrap().is_accepting());
 }
@@ -379,7 +378,7 @@ fn a_password_is_not_given_to_whom_it_does_not_belong() {
         request(11, b"nonsense"),
     ] {
         let (_, failed) = login(&[scram.clone(), next]);
-        assert!(matches!(failed, Login::Failed(_)), "{failed:?}");
+        assert_matches!(failed, Login::Failed(_), "{failed:?}");
     }
     // S11
     assert!(!format!("{:?}", who(Some("hunter2"))).contains("hunter2"));
@@ -408,12 +407,9 @@ fn statement_response_is_parsed_in_any_pieces_and_bounded() {
         );
         // The commit can fail after the row was sent.
         let failed = [row(&["t"]), error("53100", "full"), ready.clone()].concat();
-        assert!(matches!(
-            parse(&failed, size),
-            Err(StatementError::Failed(_))
-        ));
+        assert_matches!(parse(&failed, size), Err(StatementError::Failed(_)));
         let fatal = parse(&error("57P01", "shutdown"), size);
-        assert!(matches!(fatal, Err(StatementError::Fatal(_))));
+        assert_matches!(fatal, Err(StatementError::Fatal(_)));
         let warning = message(
             b'N',
             b"SWARNING\0C57P02\0Mcrash of another server process\0\0",
@@ -425,10 +421,7 @@ fn statement_response_is_parsed_in_any_pieces_and_bounded() {
             &message(b'D', b"\0\x02"),
             &endless,
         ] {
-            assert!(matches!(
-                parse(invalid, size),
-                Err(StatementError::Broken(_))
-            ));
+            assert_matches!(parse(invalid, size), Err(StatementError::Broken(_)));
         }
     }
 }

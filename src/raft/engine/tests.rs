@@ -1,5 +1,6 @@
 //! Tests of the openraft wrapper on a simulated disk, in simulated time.
 
+use std::assert_matches;
 use std::net::IpAddr;
 
 use event_listener::{Event, EventListener};
@@ -178,7 +179,7 @@ fn lease_of_a_leader_whose_first_append_is_still_queued_prevents_no_vote() {
         };
         let appended = engine.append(&address(2), heartbeat);
         let both = futures_lite::future::zip(appended, engine.vote(&candidate, request));
-        assert!(matches!(both.await, (Ok(true), Ok(true))));
+        assert_matches!(both.await, (Ok(true), Ok(true)));
         engine.stop().await;
     });
     assert!(nodes.run_until(Duration::from_secs(60), || test.is_finished()));

@@ -1,5 +1,7 @@
 //! The status as text, JSON, metrics and for the charm, also with hostile names in the store.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -162,10 +164,8 @@ fn a_member_without_a_vote_is_shown_as_one() {
         (members(&overview, plain).collect(), "no vote"),
     ] {
         let with_it: Vec<_> = text.lines().filter(|line| line.contains(word)).collect();
-        assert!(
-            matches!(with_it[..], [line] if line.contains("10.0.0.2:5010")),
-            "{text}"
-        );
+        assert_matches!(with_it[..], [line] if line.contains("10.0.0.2:5010"),
+            "{text}");
     }
     // The page has it from here.
     let json = json::cluster(&overview.clusters[0]);

@@ -1,6 +1,7 @@
 //! A cluster of three witnesses: bootstrap, election, replication, member loss and membership
 //! changes.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use pg_witness::disk::Worker;
@@ -162,7 +163,7 @@ fn follower_refuses_client_commands() {
             .unwrap();
         let client = Fake::client(&follower.address).await;
         let outcome = client.apply(set("x", 60.0)).await;
-        assert!(matches!(outcome, ApplyOutcome::Refused(_)), "{outcome:?}");
+        assert_matches!(outcome, ApplyOutcome::Refused(_), "{outcome:?}");
     });
 }
 

@@ -1,5 +1,6 @@
 //! Client commands and key expiries on a leading witness that cannot append or commit yet.
 
+use std::assert_matches;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,7 +91,7 @@ fn membership_change_succeeds_only_once_committed() {
         client.write(set("x", 60.0)).await;
         silence(&followers, &witness.status().await.unwrap());
         let outcome = client.apply(command::membership(true, &added)).await;
-        assert!(matches!(outcome, ApplyOutcome::Appended(_)), "{outcome:?}");
+        assert_matches!(outcome, ApplyOutcome::Appended(_), "{outcome:?}");
 
         let request = UtilityRequest::Add(MemberTarget::Address(added));
         let reply = witness.ask(request.clone()).await.unwrap();
@@ -116,7 +117,7 @@ async fn waiting(
         follower.plain.answers.set(false);
     }
     let outcome = client.apply(set("x", 60.0)).await;
-    assert!(matches!(outcome, ApplyOutcome::Appended(_)), "{outcome:?}");
+    assert_matches!(outcome, ApplyOutcome::Appended(_), "{outcome:?}");
     let (client, command) = (client.clone(), command.clone());
     let proposing = reactor::spawn(async move { client.apply(command).await });
     Timer::after(Duration::from_millis(100)).await;

@@ -1,5 +1,6 @@
 //! S12: a witness without a quorum neither leads nor disrupts the group.
 
+use std::assert_matches;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -91,7 +92,7 @@ fn leader_without_a_quorum_steps_down() {
         })
         .await;
         let outcome = client.apply(set("y", 60.0)).await;
-        assert!(matches!(outcome, ApplyOutcome::Refused(_)), "{outcome:?}");
+        assert_matches!(outcome, ApplyOutcome::Refused(_), "{outcome:?}");
 
         // And when they answer again it leads again, with nothing lost.
         for fake in [&a, &b] {

@@ -1,5 +1,6 @@
 //! A member's log and status: they give the reason for not voting, and report each event once.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -405,7 +406,7 @@ fn adopt_recognizes_an_existing_voter() {
             .await;
         witness.stop().await;
         let adopted = offline::adopt(&voter, &rig.worker).await.unwrap();
-        assert!(matches!(adopted, Adopted::Already(_)), "{adopted:?}");
+        assert_matches!(adopted, Adopted::Already(_), "{adopted:?}");
         let lost = rig.config(&a, &[&w]);
         for expected in [false, true] {
             let adopted = offline::adopt(&lost, &rig.worker).await.unwrap();

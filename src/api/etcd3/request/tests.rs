@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 
 // As Patroni 4.1.5 sends them: "L2E=" is /a, "L2Ev" is /a/, "L2Ew" is /a0, "dg==" is v.
@@ -208,8 +210,9 @@ fn unsupported_and_invalid_requests_are_rejected() {
         ("/v3/kv/txn", txn(wrong_number, put)),
     ] {
         let refused = parsed(path, &body);
-        assert!(
-            matches!(refused, Err(Etcd3Error::Invalid(_))),
+        assert_matches!(
+            refused,
+            Err(Etcd3Error::Invalid(_)),
             "{path} {body}: {refused:?}"
         );
     }

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::UNIX_EPOCH;
 
 use super::*;
@@ -150,7 +151,7 @@ fn a_mail_that_the_relay_has_is_not_sent_again() {
     // The relay may take longer to check the mail than to reply to other commands.
     assert_eq!(conversation.reply_time_max(), MAIL_CHECK_TIME_MAX);
     conversation.on_bytes(b"250 queued\r\n");
-    assert!(matches!(conversation.step(), SmtpStep::Send(_)));
+    assert_matches!(conversation.step(), SmtpStep::Send(_));
     // The reply to QUIT does not affect the result.
     conversation.on_end();
     assert_eq!(conversation.step(), SmtpStep::End(Delivery::Accepted));
@@ -237,10 +238,10 @@ fn plain_text_after_the_consent_to_starttls_is_discarded() {
     let mut conversation = SmtpConversation::without_mail("w").secured(true, None);
     for reply in ["220 hi\r\n", "250-mail\r\n250 STARTTLS\r\n"] {
         conversation.on_bytes(reply.as_bytes());
-        assert!(matches!(conversation.step(), SmtpStep::Send(_)));
+        assert_matches!(conversation.step(), SmtpStep::Send(_));
     }
     conversation.on_bytes(b"220 go\r\n250 injected\r\n");
     assert_eq!(conversation.step(), SmtpStep::StartTls);
-    assert!(matches!(conversation.step(), SmtpStep::Send(_)));
+    assert_matches!(conversation.step(), SmtpStep::Send(_));
     assert_eq!(conversation.step(), SmtpStep::Read);
 }

@@ -157,17 +157,19 @@ fn build(kind: u8, body: &dyn Fn(&mut PickleWriter<'_>)) -> Arc<[u8]> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn poison_differs_from_commands_that_python_ignores() {
         // H6, H29
-        assert!(matches!(Command::parse(b""), Command::Unknown));
-        assert!(matches!(Command::parse(b"\x09junk"), Command::Unknown));
-        assert!(matches!(Command::parse(b"\x01"), Command::Noop));
-        assert!(matches!(Command::parse(b"\x00junk"), Command::Malformed));
-        assert!(matches!(Command::parse(b"\x02]."), Command::Malformed));
-        assert!(matches!(Command::parse(b"\x03N."), Command::Malformed));
+        assert_matches!(Command::parse(b""), Command::Unknown);
+        assert_matches!(Command::parse(b"\x09junk"), Command::Unknown);
+        assert_matches!(Command::parse(b"\x01"), Command::Noop);
+        assert_matches!(Command::parse(b"\x00junk"), Command::Malformed);
+        assert_matches!(Command::parse(b"\x02]."), Command::Malformed);
+        assert_matches!(Command::parse(b"\x03N."), Command::Malformed);
     }
 
     #[test]
@@ -175,9 +177,7 @@ mod tests {
         let address: Address = "10.0.0.3:5010".parse().unwrap();
         for add in [true, false] {
             let parsed = Command::parse(&membership(add, &address));
-            assert!(
-                matches!(parsed, Command::Membership { add: a, address: b } if a == add && b == address)
-            );
+            assert_matches!(parsed, Command::Membership { add: a, address: b } if a == add && b == address);
         }
         let value = Value::dict([("value", Value::str("pg1")), ("updated", Value::Float(1.5))]);
         let bytes = set(
@@ -195,6 +195,6 @@ mod tests {
             Value::dict([("prevExist", Value::Bool(false))]),
         ]);
         assert!(object.py_eq(&call));
-        assert!(matches!(Command::parse(&noop()), Command::Noop));
+        assert_matches!(Command::parse(&noop()), Command::Noop);
     }
 }

@@ -194,6 +194,8 @@ impl Hash for DictKey {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn float(f: f64) -> Value {
@@ -226,12 +228,12 @@ mod tests {
 
     #[test]
     fn wide_integers_are_kept_minimal() {
-        assert!(matches!(Value::int_from_le(&[]), Value::Int(0)));
-        assert!(matches!(Value::int_from_le(&[0xff; 30]), Value::Int(-1)));
-        assert!(matches!(Value::int_from_le(&[0x80, 0]), Value::Int(128)));
-        assert!(matches!(Value::int_from_le(&[0x80]), Value::Int(-128)));
+        assert_matches!(Value::int_from_le(&[]), Value::Int(0));
+        assert_matches!(Value::int_from_le(&[0xff; 30]), Value::Int(-1));
+        assert_matches!(Value::int_from_le(&[0x80, 0]), Value::Int(128));
+        assert_matches!(Value::int_from_le(&[0x80]), Value::Int(-128));
         let wide = [0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0];
-        assert!(matches!(Value::int_from_le(&wide), Value::BigInt(b) if b.len() == 9));
+        assert_matches!(Value::int_from_le(&wide), Value::BigInt(b) if b.len() == 9);
     }
 
     #[test]

@@ -2,6 +2,8 @@
 //! `tests/integration/kv_differential.rs` shows that the rules are Python's. Here is what Python
 //! does not have: ages, refusal of poison, order.
 
+use std::assert_matches;
+
 use pysyncobj::value::Str;
 
 use super::*;
@@ -148,9 +150,7 @@ fn expires_by_monotonic_age() {
 
         let expiry = bench.expiry(bench.only_due());
         let applied = bench.apply(&expiry);
-        assert!(
-            matches!(applied.change, Change::Expired(key) if key.as_str() == Some("/s/b/leader"))
-        );
+        assert_matches!(applied.change, Change::Expired(key) if key.as_str() == Some("/s/b/leader"));
         assert!(applied.poison.is_none() && bench.store.is_empty());
         assert_eq!(bench.next_due(), None);
     }
@@ -171,7 +171,7 @@ fn a_refresh_beats_the_expiry_in_flight() {
         ("expire", Value::Float(140.0)),
     ]);
     bench.apply(&refresh);
-    assert!(matches!(bench.apply(&expiry).change, Change::Nothing));
+    assert_matches!(bench.apply(&expiry).change, Change::Nothing);
     bench.pass(TTL - Duration::from_millis(1));
     assert!(bench.due().is_empty());
 }
@@ -182,7 +182,7 @@ fn an_identical_value_keeps_its_age() {
     let mut bench = Bench::new();
     bench.apply(&lock(100.0));
     bench.pass(TTL / 2);
-    assert!(matches!(bench.apply(&lock(100.0)).change, Change::Set(_)));
+    assert_matches!(bench.apply(&lock(100.0)).change, Change::Set(_));
     bench.pass(TTL / 2);
     assert_eq!(bench.due(), ["/s/b/leader"]);
     let due = bench.only_due();
@@ -292,10 +292,10 @@ fn poison_changes_nothing_and_is_refused() {
     let refused = ProposalError::Poison(Poison::MissingKey);
     assert_eq!(speculative.propose(second, &cancel), Err(refused));
 
-    assert!(matches!(&bench.apply(&cancel).change, Change::Deleted(keys) if keys.len() == 1));
+    assert_matches!(&bench.apply(&cancel).change, Change::Deleted(keys) if keys.len() == 1);
     let again = bench.apply(&cancel);
-    assert!(matches!(again.result, Value::Bool(false)));
-    assert!(matches!(again.change, Change::Nothing));
+    assert_matches!(again.result, Value::Bool(false));
+    assert_matches!(again.change, Change::Nothing);
     assert_eq!(again.poison, Some(Poison::MissingKey));
 }
 
@@ -409,7 +409,7 @@ fn hostile_conditions_end() {
         let created = ("created", Value::Int(1));
         bench.apply(&set("k", dict(&[("value", stored), created])));
         let condition = call(0, &[str("k")], &[("prevValue", wanted)]);
-        assert!(matches!(bench.apply(&condition).change, Change::Deleted(_)));
+        assert_matches!(bench.apply(&condition).change, Change::Deleted(_));
     }
 }
 
@@ -434,7 +434,7 @@ fn time_of_writes(keys: usize) -> Duration {
     let mut time = || {
         let began = cpu_time();
         for call in &calls {
-            assert!(matches!(bench.apply(call).change, Change::Set(_)));
+            assert_matches!(bench.apply(call).change, Change::Set(_));
             assert!(bench.next_due().is_some());
         }
         cpu_time() - began

@@ -1,5 +1,7 @@
 //! The state machine against scripted server replies.
 
+use std::assert_matches;
+
 use super::super::packet::tests::{MAC, answer};
 use super::*;
 
@@ -39,14 +41,11 @@ impl Rig {
 
     fn bound(lease_s: u32) -> Self {
         let mut rig = Self::new();
-        assert!(matches!(
-            rig.client.on_time(rig.now)[..],
-            [DhcpAction::Broadcast(_)]
-        ));
-        assert!(matches!(
+        assert_matches!(rig.client.on_time(rig.now)[..], [DhcpAction::Broadcast(_)]);
+        assert_matches!(
             rig.hear(OFFER, [10, 0, 2, 15], lease_s)[..],
             [DhcpAction::Broadcast(_)]
-        ));
+        );
         let done = rig.hear(ACK, [10, 0, 2, 15], lease_s);
         let [DhcpAction::UseLease(lease)] = &done[..] else {
             panic!("{done:?}");
@@ -71,7 +70,7 @@ fn discovery_is_retried_until_a_server_replies() {
     let mut rig = Rig::new();
     let start = rig.now;
     for _ in 0..20 {
-        assert!(matches!(rig.step()[..], [DhcpAction::Broadcast(_)]));
+        assert_matches!(rig.step()[..], [DhcpAction::Broadcast(_)]);
     }
     // 2 + 4 + 8 + 16 * 16 s and a second each at most.
     assert!(
@@ -82,19 +81,17 @@ fn discovery_is_retried_until_a_server_replies() {
     rig.hear(OFFER, [10, 0, 2, 15], 3600);
     // The server stops replying: four requests, then a new search.
     for _ in 0..3 {
-        assert!(matches!(rig.step()[..], [DhcpAction::Broadcast(_)]));
+        assert_matches!(rig.step()[..], [DhcpAction::Broadcast(_)]);
     }
     rig.step();
-    assert!(matches!(rig.client.state, LeaseState::Selecting));
+    assert_matches!(rig.client.state, LeaseState::Selecting);
 }
 
 #[test]
 fn lease_is_renewed_rebound_and_dropped_at_expiry() {
     let mut rig = Rig::bound(3600);
     let start = rig.now;
-    assert!(
-        matches!(rig.step()[..], [DhcpAction::Unicast(server, _)] if server.octets() == SERVER)
-    );
+    assert_matches!(rig.step()[..], [DhcpAction::Unicast(server, _)] if server.octets() == SERVER);
     assert_eq!(rig.since(start), 1800);
     // The server renews the lease unchanged, and the next renewal is due half an hour later.
     assert_eq!(rig.hear(ACK, [10, 0, 2, 15], 3600), []);
@@ -126,7 +123,7 @@ fn nak_drops_the_lease_at_once() {
         rig.client.deadline() > rig.now,
         "refused and asked in a loop"
     );
-    assert!(matches!(rig.step()[..], [DhcpAction::Broadcast(_)]));
+    assert_matches!(rig.step()[..], [DhcpAction::Broadcast(_)]);
 }
 
 #[test]
@@ -144,11 +141,11 @@ fn an_address_that_is_taken_is_declined_and_the_search_waits() {
         let options = [&[53, 1, 4, 61, 7, 1][..], &MAC, &named].concat();
         assert!(bytes[240..].starts_with(&options), "{bytes:?}");
         assert_eq!(rig.client.decline(start), []);
-        assert!(matches!(rig.step()[..], [DhcpAction::Broadcast(_)]));
+        assert_matches!(rig.step()[..], [DhcpAction::Broadcast(_)]);
         assert_eq!(rig.since(start), if count < 10 { 10 } else { 60 });
         rig.hear(OFFER, [10, 0, 2, 15], 3600);
         let done = rig.hear(ACK, [10, 0, 2, 15], 3600);
-        assert!(matches!(done[..], [DhcpAction::UseLease(_)]));
+        assert_matches!(done[..], [DhcpAction::UseLease(_)]);
     }
     // A lease that lasts until its renewal resets the count of declines.
     rig.step();
@@ -161,32 +158,29 @@ fn lease_is_confirmed_when_the_link_returns() {
     let mut rig = Rig::bound(3600);
     rig.now += Duration::from_secs(5);
     let now = rig.now;
-    assert!(matches!(
-        rig.client.on_link(now)[..],
-        [DhcpAction::Broadcast(_)]
-    ));
+    assert_matches!(rig.client.on_link(now)[..], [DhcpAction::Broadcast(_)]);
     assert_eq!(rig.hear(ACK, [10, 0, 2, 15], 3600), []);
     // Another network refuses, and the client gets another address.
     rig.client.on_link(now);
     assert_eq!(rig.hear(NAK, [0; 4], 0), [DhcpAction::DropLease]);
     rig.step();
     rig.hear(OFFER, [192, 168, 1, 5], 3600);
-    assert!(matches!(
+    assert_matches!(
         rig.hear(ACK, [192, 168, 1, 5], 3600)[..],
         [DhcpAction::UseLease(_)]
-    ));
+    );
     // No server replies: the lease is used until it ends.
     rig.client.on_link(rig.now);
     for _ in 0..4 {
         rig.step();
     }
-    assert!(matches!(rig.client.state, LeaseState::Bound(_)));
+    assert_matches!(rig.client.state, LeaseState::Bound(_));
     // It is not used after its end, even if the link returns later.
     rig.now += Duration::from_secs(7200);
-    assert!(matches!(
+    assert_matches!(
         rig.client.on_link(rig.now)[..],
         [DhcpAction::DropLease, DhcpAction::Broadcast(_)]
-    ));
+    );
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Which messages are refused, which are tolerated, and how they are written.
 
+use std::assert_matches;
+
 use super::*;
 
 fn append(pairs: &[(&'static str, Value)]) -> Result<Append, MessageError> {
@@ -51,10 +53,7 @@ fn entries_follow_their_predecessor() {
         assert_eq!(refused, Err(MessageError::Entry), "{list:?}");
     }
     let unknown = entries(Value::None, vec![entry(9, 2), entry(10, 2)]).unwrap();
-    assert!(matches!(
-        unknown.body,
-        AppendBody::Entries { prev: None, .. }
-    ));
+    assert_matches!(unknown.body, AppendBody::Entries { prev: None, .. });
     assert!(entries(Value::None, vec![entry(9, 2), entry(11, 2)]).is_err());
 }
 
@@ -93,7 +92,7 @@ fn odd_indices_and_terms_are_judged() {
     }
     // Below the first entry there is nothing to compare.
     let zero = entries(Value::Int(0), vec![]).unwrap();
-    assert!(matches!(zero.body, AppendBody::Entries { prev: None, .. }));
+    assert_matches!(zero.body, AppendBody::Entries { prev: None, .. });
 }
 
 #[test]

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::value::Str;
 
@@ -121,10 +123,10 @@ fn dict_duplicates_keep_the_first_place_and_the_last_value() {
     let Value::Dict(pairs) = decode(&pickle).unwrap() else {
         panic!("no dict")
     };
-    assert!(matches!(
+    assert_matches!(
         &pairs[..],
         [(Value::Int(1), Value::Str(_)), (Value::Int(2), Value::None)]
-    ));
+    );
     assert_eq!(pairs[0].1.as_str(), Some("c"));
 }
 
@@ -135,7 +137,7 @@ fn large_dicts_find_duplicates_and_refuse_unhashable_keys() {
         pickle.extend_from_slice(&[b'K', key, 0x88]);
     }
     pickle.extend_from_slice(b"u.");
-    assert!(matches!(decode(&pickle).unwrap(), Value::Dict(pairs) if pairs.len() == 200));
+    assert_matches!(decode(&pickle).unwrap(), Value::Dict(pairs) if pairs.len() == 200);
     assert_eq!(
         decode(&hex("80027d5d4e732e")).unwrap_err(),
         PickleError::Unhashable
@@ -181,14 +183,11 @@ fn numbers_keep_type_and_bits() {
     let text = b"(I01\nI00\nI-5\nL123456789012345678901234567890L\nF1.5\nL-9223372036854775808\nt.";
     let value = decode(text).unwrap();
     let items = value.as_seq().unwrap();
-    assert!(matches!(
+    assert_matches!(
         items[..3],
         [Value::Bool(true), Value::Bool(false), Value::Int(-5)]
-    ));
-    assert!(matches!(
-        items[4..],
-        [Value::Float(1.5), Value::Int(i64::MIN)]
-    ));
+    );
+    assert_matches!(items[4..], [Value::Float(1.5), Value::Int(i64::MIN)]);
     let expected = 123_456_789_012_345_678_901_234_567_890_u128.to_le_bytes();
     assert!(items[3].py_eq(&Value::int_from_le(&expected)));
     assert_eq!(decode(b"I1_0\n.").unwrap_err(), PickleError::Number);
@@ -213,7 +212,7 @@ fn newer_protocols_are_read() {
     let value = decode(sets).unwrap();
     let items = value.as_seq().unwrap();
     assert!(items[0].py_eq(&items[1]));
-    assert!(matches!(&items[0], Value::Set(items) if items.len() == 2));
+    assert_matches!(&items[0], Value::Set(items) if items.len() == 2);
 }
 
 #[test]

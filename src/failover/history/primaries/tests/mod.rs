@@ -1,5 +1,7 @@
 //! Tests of the changes and failovers that are reported when a leader key changes its holder.
 
+use std::assert_matches;
+
 use super::*;
 use crate::failover::LossKind;
 use crate::failover::checks::reverted::is_left_behind;
@@ -171,7 +173,7 @@ fn failover_reports_loss_of_the_leader_key_then_its_new_holder_then_the_promotio
     assert_eq!(watch.see(0, "", None, None), []);
     let found = watch.see(1, "pg1", Some(1), None);
     assert_eq!(found[0], PrimaryChange::Found(pg1.clone()));
-    assert!(matches!(&found[1], PrimaryChange::Complete(first) if first.from.is_none()));
+    assert_matches!(&found[1], PrimaryChange::Complete(first) if first.from.is_none());
     assert_eq!(watch.see(CURRENT, "pg1", Some(1), None), []);
     assert!(!watch.primaries.are_changing());
     let expired = Some(Freed::Expired);

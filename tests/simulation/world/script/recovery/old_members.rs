@@ -1,5 +1,7 @@
 //! A sole survivor is recovered, members of the old group return, and the group grows back to three.
 
+use std::assert_matches;
+
 use pg_witness::disk::{self, Backup, Disk, HardState};
 use pg_witness::driver::recover::{self, Refusal};
 use pg_witness::reactor::simulated::{self, network};
@@ -144,10 +146,7 @@ impl World {
                     let inspection = recover::inspect(config, &keys, worker).await;
                     found.push(inspection.ok().map(|it| it.saved.last()));
                 }
-                assert!(matches!(
-                    disk::read_only(worker, &config.data_dir),
-                    Ok(Ok(Some(_)))
-                ));
+                assert_matches!(disk::read_only(worker, &config.data_dir), Ok(Ok(Some(_))));
                 found
             })
         };
