@@ -10,8 +10,6 @@ HERE = Path(__file__).parent
 RELEASES = sorted(file.parent.name for file in HERE.glob("*/surface.json"))
 #: Version 0.10.0. Of the earlier releases, only the stored states and cards are recorded.
 LATEST = "b9d1c62"
-#: Version 0.9.0, whose clusters the catch-up script and `cluster-key` upgrade.
-OLDEST_UPGRADABLE = "cbb3fb9"
 
 #: What is true of an answer, one short text for each thing that a user may rely on.
 Facts = set[str]

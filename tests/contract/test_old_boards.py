@@ -1,4 +1,4 @@
-"""An update leaves a board's PID 1 as it is. Today's program runs under that of 0.9.0, which is played
+"""An update leaves a board's PID 1 as it is. Today's program runs under that of 0.10.0, which is played
 here: its words, paths and times stand below as that commit has them, and must never follow a change."""
 
 import hashlib
@@ -45,7 +45,7 @@ class OldBoard:
         for folder in ("boot", "data", "etc", "proc", "programs", "run/appliance", "tmp"):
             (self.root / folder).mkdir(parents=True)
         os.chown(self.root / "data", USER, USER)
-        for name in ("leaves-out", "namesakes", "update-receipt"):
+        for name in ("leaves-out", "update-receipt"):
             self.tell(name, "")
         shutil.copy(paths.pg_witness(), self.root / "programs/pg-witness")
         # Unlike a board's, the program of the tests may be linked dynamically.
@@ -147,9 +147,9 @@ def test_it_shows_what_pid_1_tells_and_leaves_a_program_where_that_looks(board, 
 def test_an_earlier_pid_1_is_reported(board):
     board.start()
     board.hear(r"^WATCHDOG=1$")
-    assert "older than 0.9.0" not in board.shows("/status.txt")
+    assert "older than 0.10.0" not in board.shows("/status.txt")
     (board.root / "run/appliance/leaves-out").unlink()
-    assert "older than 0.9.0" in board.shows("/status.json")
+    assert "older than 0.10.0" in board.shows("/status.json")
 
 
 @pytest.mark.parametrize("pid_1", ["has not judged it", "has judged it"])

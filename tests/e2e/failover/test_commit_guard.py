@@ -9,14 +9,13 @@ from framework.paths import POSTGRES_BIN
 from framework.patroni import faults, layouts
 from framework.patroni.administration import shell
 from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
+from framework.patroni.host import SCOPE
 from framework.patroni.options import LIGHT
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
 
 from e2e.probe.postgres import majors
 
-from .test_catch_up import catch_up, upgrade
-from .test_rolling_upgrade import OldestRelease
 from .test_runbooks import reset_system_id, restart_history
 
 
@@ -49,13 +48,17 @@ def test_converted_server_has_the_guard_and_its_own_library_before_and_after_a_r
 
 
 @pytest.mark.skipif(18 not in majors(), reason="PostgreSQL 18 is not installed; run tests/setup pg-upgrade")
-@scenario(**LIGHT, fast_failover=True, stall_failover=True, addons=(OldestRelease,), formed=False)
+@scenario(**LIGHT, fast_failover=True, stall_failover=True, formed=False)
 def test_guard_that_sessions_load_prevents_neither_a_restore_elsewhere_nor_a_major_upgrade(s):
-    """After the catch-up script and until the next start, PostgreSQL's own files name the guard."""
+    """If a running server gets the guard, PostgreSQL's own files name it until the next start."""
     layouts.start_converted(s)
-    primary, standby = upgrade(s)
+    primary, standby = s.primary(), s.standby()
     for node in (standby, primary):
-        catch_up(node)
+        shell(node, "rm /etc/patroni/commit-guard.so")
+        s.patronictl("restart", SCOPE, node.name, "--force")
+        s.await_well()
+        assert not s.has_commit_guard(node)
+        shell(node, "pg-witness install-commit-guard")
         assert "commit-guard" in s.query(node, "SHOW session_preload_libraries")
     copy = s.folder / "archive"
     with faults.PATRONI_STOPPED(s, standby):

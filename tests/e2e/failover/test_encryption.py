@@ -3,12 +3,11 @@
 import json
 import subprocess
 
-from contract import built, releases
 from framework.certificates import Authority
 from framework.patroni import faults, replacement
 from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
 from framework.patroni.host import WITNESS_CONFIG
-from framework.patroni.options import LIGHT, Addon
+from framework.patroni.options import LIGHT
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
 
@@ -40,7 +39,7 @@ def await_new_connections(s, sslmode):
     encrypted = "SELECT ssl FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE sync_state = 'sync'"
     await_that(lambda: s.query(primary, encrypted) == "t", 60, s.describe)
     for node in (primary, standby):
-        assert json.loads(node.host.path(WITNESS_CONFIG).read_text())["probe"].get("sslmode", "prefer") == sslmode
+        assert json.loads(node.host.path(WITNESS_CONFIG).read_text())["probe"]["sslmode"] == sslmode
         check = node.host.shell("pg-witness check-config --online", check=False)
         assert check.returncode == 0, check
 
@@ -74,17 +73,7 @@ def self_signed(directory):
     return files
 
 
-class Released(Addon):
-    """The files of 0.9.0."""
-
-    def adjust_command(self, command):
-        command[0] = str(built.program(releases.OLDEST_UPGRADABLE))
-
-
-@scenario(
-    **RECOMMENDED,
-    cases=[{"sslmode": "verify-full"}, {"sslmode": "require"}, {"sslmode": "prefer", "addons": (Released,)}],
-)
+@scenario(**RECOMMENDED, sslmode=["verify-full", "require"])
 def test_own_certificate_survives_its_renewal_and_a_failover(s, sslmode):
     authority = Authority(s.folder)
 
@@ -104,12 +93,11 @@ def test_own_certificate_survives_its_renewal_and_a_failover(s, sslmode):
 
     (s.folder / "issuer.crt").write_text(authority.cert.read_text())
     primary, trusted, book = s.primary(), issue(), runbook()
-    interim = "prefer" if sslmode == "prefer" else "require"
     book.run(through=2)
-    await_new_connections(s, interim)
+    await_new_connections(s, "require")
     book.run(through=3)
     await_presented(s, *trusted)
-    await_new_connections(s, interim)
+    await_new_connections(s, "require")
     if sslmode != "require":
         book.run()
         await_new_connections(s, sslmode)

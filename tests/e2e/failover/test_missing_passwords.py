@@ -13,7 +13,7 @@ from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
 
 from e2e.failover.test_migration import is_open, migrate
-from e2e.failover.test_rolling_upgrade import ORDER, OldestRelease, install
+from e2e.failover.test_rolling_upgrade import ORDER, PreviousRelease, install
 
 HEADING = "Adding the missing passwords"
 RAFT_PASSWORD, DCS_PASSWORD = "0123456789abcdef0123", "fedcba9876543210fedc"
@@ -76,7 +76,7 @@ def assert_protected(s):
 
 
 @scenario(
-    **{**README, "addons": (*README["addons"], OldestRelease, WithoutPasswords), "observes_raft": False},
+    **{**README, "addons": (*README["addons"], PreviousRelease, WithoutPasswords), "observes_raft": False},
     operator=["quick", "slow"],
 )
 def test_upgraded_cluster_gets_its_passwords_and_keeps_its_primary(s, operator):

@@ -34,14 +34,6 @@ class PreviousRelease(Addon):
         install(member, self.binary)
 
 
-class OldestRelease(PreviousRelease):
-    """The oldest release from which a cluster can be upgraded takes the place of the previous one."""
-
-    @property
-    def binary(self):
-        return built.program(releases.OLDEST_UPGRADABLE)
-
-
 OLD_CLUSTER = {**README, "addons": (Clients, PreviousRelease)}
 
 

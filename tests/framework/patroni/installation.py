@@ -49,9 +49,7 @@ def generate(s: "Cluster") -> tuple[str, str]:
     ]
     for addon in s.addons:
         addon.adjust_command(command)
-    # An add-on can choose version 0.9.0, in which both are off by default.
-    usage = subprocess.check_output([command[0], "new-cluster", "--help"], text=True)
-    command += [it for it in failover_flags(s) if it in usage or not it.startswith("--no-")]
+    command += failover_flags(s)
     printed = subprocess.check_output(command, cwd=s.folder, text=True)
     return printed, json.loads((s.generated / "witness/pg-witness.json").read_text())["clusters"][0]["password"]
 

@@ -231,7 +231,7 @@ class Runbook:
                 continue
             script = "\n".join(group)
             adapted = f"set -e\n{self._adapted(script, member)}"
-            if re.search(r"pg-witness (maintain|status --wait|cluster-key)|--proxies-ready", script):
+            if re.search(r"pg-witness (maintain|status --wait|cluster-key)", script):
                 done = services.attempt(self._cluster, member, adapted)
             else:
                 done = member.host.shell(adapted, check=False)

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from contract import built
-from contract.releases import OLDEST_UPGRADABLE
+from contract.releases import LATEST
 from framework.network import Network
 from framework.paths import pg_witness
 from framework.process import await_that
@@ -96,9 +96,9 @@ def released(tmp_path, key):
     """A released appliance that is powered off. Its generated file also has a key for updates."""
     with (
         Network("moved") as network,
-        BootedCluster(tmp_path, network, "virt", built.card(OLDEST_UPGRADABLE), link=Wire) as cluster,
+        BootedCluster(tmp_path, network, "virt", built.card(LATEST), link=Wire) as cluster,
     ):
-        settings = json.loads(generate(cluster, built.program(OLDEST_UPGRADABLE)))
+        settings = json.loads(generate(cluster, built.program(LATEST)))
         settings["appliance"] = {"update_keys": [key.public]}
         insert(cluster.witness.image, "pg-witness.json", json.dumps(settings))
         yield cluster
