@@ -165,8 +165,8 @@ fn fingerprint_is_that_of_openssl_and_needs_a_certificate() {
     for (script, expected) in [
         ("cat root.crt", Some(&digest)),
         ("sed 's/$/\\r/' root.crt", Some(&digest)),
-        ("sed 2d root.crt", None),
-        ("head -n 4 root.crt", None),
+        ("openssl x509 -in root.crt | sed 2d", None),
+        ("openssl x509 -in root.crt | head -n 4", None),
         ("cat root.key", None),
     ] {
         pki.run(&format!("{script} > copy.crt"));
