@@ -32,6 +32,7 @@ pub mod safety {}
 pub mod api;
 pub mod cli;
 mod daemon;
+mod host;
 
 // The rules that override Patroni.
 pub mod interventions;

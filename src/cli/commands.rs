@@ -9,12 +9,15 @@ use clap::{Arg, ArgAction, Subcommand, ValueEnum};
 use super::appliance::ApplianceArgs;
 use super::archive_wal::ArchiveWalArgs;
 use super::cluster_key::KeyArgs;
+use super::config::ConfigArgs;
 use super::dcs::DcsArgs;
 use super::maintain::MaintainArgs;
 use super::migrate::args::MigrateArgs;
 use super::new_cluster::args::NewClusterArgs;
 use super::new_cluster::replacement::args::ReplaceHostArgs;
+use super::new_cluster::roles::CreateRolesArgs;
 use super::options::{AcceptLoss, ConfigOption, ConfigOrFile, NamedCluster, PatroniFile};
+use super::prepare::PrepareArgs;
 use super::query::args::{AliveArgs, FormattedArgs, ListArgs, StatusArgs, Target, WatchedArgs};
 use super::raft::RaftArgs;
 use super::recover::RecoverArgs;
@@ -145,6 +148,19 @@ pub(super) enum Command {
         "The exit status is 3 if the cluster could not spare this host, so that nothing was changed.",
     ]))]
     Maintain(MaintainArgs),
+    /// Read or change keys of a configuration file.
+    #[command(after_help = paragraphs(&[
+        "    pg-witness config set /etc/patroni/config.yml tags.nosync=true",
+        "FILE is Patroni's YAML or pg-witness's JSON. On a server, the word dynamic selects Patroni's dynamic \
+         configuration. Dots separate the parts of KEY, and a number selects an item of a list, as in \
+         clusters.0.password. A backslash escapes a dot, but the name after parameters needs none. VALUE is text, \
+         unless it is a boolean, a number, or YAML in brackets or quotes. get prints each item of a list on its own \
+         line, and a section as JSON.",
+        "The command keeps the file's comments, order, owner and mode, and replaces it atomically, as UTF-8. It makes \
+         all changes or none, and reloads nothing. If it cannot edit a layout safely, such as a shared anchor, it \
+         names the line to edit by hand.",
+    ]))]
+    Config(ConfigArgs),
     /// Write the files of a host that replaces a lost one.
     #[command(after_help = paragraphs(&[
         "    pg-witness replace-host pg2=10.0.4.1",
@@ -278,9 +294,31 @@ pub(super) enum Command {
         #[arg(long)]
         foreground: bool,
     },
+    /// Apply the settings that depend on this host.
+    #[command(after_help = paragraphs(&[
+        "A server's install script and the catch-up script run this command as root. It keeps your own values, \
+         restarts nothing, and can be run again. Without STEP, it applies the first five:",
+        "    limits       size the connections and the WAL in FILE's section bootstrap\n    \
+         wrappers     install the wrappers of postgres, pg_rewind and pg_basebackup\n    \
+         bin-name     name those wrappers in FILE\n    \
+         guard        install the commit guard\n    \
+         kernel       set the kernel's timers for keepalive and ARP\n    \
+         memory       write /etc/patroni/memory.conf, unless that file exists\n    \
+         resize       write that file in any case\n    \
+         disk         warn if the cluster's limits for WAL do not fit this disk\n    \
+         rewind-slot  on the primary, replace the rewind slot by wal_keep_size",
+    ]))]
+    Prepare(PrepareArgs),
+    /// Create the cluster's own roles in a new database.
+    #[command(after_help = paragraphs(&[
+        "Patroni runs this command as post_bootstrap. It creates the roles patroni_rewind and write_check, with the \
+         functions of the audit, their reserved connections, and their own defaults. It also gives logical \
+         replication a wal_sender_timeout of 60 s. See pg-witness help sync-check and defaults-of-applications.",
+    ]))]
+    CreateRoles(CreateRolesArgs),
     /// Install the module that keeps a cancel request from losing a commit.
     #[command(after_help = paragraphs(&[
-        "A server's install script and the catch-up script run this command as root.",
+        "Run this command as root. It is the step guard of prepare.",
         "If PostgreSQL is running without the guard, the command reloads it, so that each new session has the guard. \
          If that is impossible, it prints the reason, and still succeeds. See pg-witness help the-commit-guard.",
     ]))]
@@ -303,8 +341,7 @@ pub(super) enum Command {
     EndReaders(PatroniFile),
     /// Install the script that checks each start of PostgreSQL.
     #[command(after_help = paragraphs(&[
-        "A server's install script and the catch-up script run this command, and then name /etc/patroni/postgres in \
-         bin_name.",
+        "The command writes /etc/patroni/postgres, as the step wrappers of prepare does.",
         "If PostgreSQL is running, the command first runs the checks, and exempts each address and tablespace that \
          would prevent a start. See pg-witness help the-wrapper-of-postgres.",
     ]))]

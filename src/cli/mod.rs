@@ -8,7 +8,7 @@ use self::configured::to_run;
 pub use self::failure::{Failure, UsageError};
 use self::output::{complain, print};
 use self::query::View;
-use crate::config::{self, ConfigSource, Env};
+use crate::config::{ConfigSource, DEMO, Env};
 use crate::daemon;
 
 mod adopt;
@@ -19,7 +19,7 @@ mod check_hold;
 mod checkpoint;
 mod cluster_key;
 mod commands;
-mod commit_guard;
+mod config;
 mod configured;
 mod dcs;
 mod diagnose;
@@ -27,7 +27,6 @@ mod end_readers;
 mod failure;
 mod group;
 mod help;
-mod local_psql;
 mod maintain;
 mod manual;
 mod migrate;
@@ -39,6 +38,7 @@ mod pager;
 mod parse;
 mod password;
 mod plain_text;
+mod prepare;
 mod query;
 mod raft;
 mod recover;
@@ -47,7 +47,6 @@ mod server_env;
 mod update;
 mod upload;
 mod watch_shutdown;
-mod wrap_postgres;
 
 /// Parses and carries out a command line; `argv0` is the name we were called by.
 pub fn start(args: impl Iterator<Item = OsString>, argv0: &OsStr) -> ExitCode {
@@ -67,7 +66,7 @@ pub fn start(args: impl Iterator<Item = OsString>, argv0: &OsStr) -> ExitCode {
 fn environment() -> Env {
     let env = Env::of_process();
     match std::process::id() {
-        1 => env.with(config::DEMO, "off"),
+        1 => env.with(DEMO, "off"),
         _ => env,
     }
 }
@@ -120,12 +119,15 @@ fn carry_out(command: Command, env: &Env) -> Result<ExitCode, Failure> {
             recover::main(&to_run(&args.cluster.config.source(), env)?, &args)
         }
         Command::ClusterKey(args) => cluster_key::main(&args),
-        Command::InstallCommitGuard(patroni) => commit_guard::main(&patroni.file),
+        Command::InstallCommitGuard(patroni) => prepare::install_commit_guard(&patroni.file),
+        Command::Config(args) => config::main(&args),
+        Command::Prepare(args) => prepare::main(&args),
+        Command::CreateRoles(args) => new_cluster::roles::main(&args),
         Command::ArchiveWal(args) => archive_wal::main(&args),
         Command::Checkpoint(patroni) => checkpoint::main(&patroni.file),
         Command::Env(patroni) => server_env::main(&patroni.file),
         Command::EndReaders(patroni) => end_readers::main(&patroni.file),
-        Command::WrapPostgres(patroni) => wrap_postgres::main(&patroni.file),
+        Command::WrapPostgres(patroni) => prepare::wrap_postgres(&patroni.file),
         Command::WatchShutdown {
             patroni,
             foreground,

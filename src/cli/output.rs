@@ -1,9 +1,9 @@
 //! What a command writes.
 
 use std::fmt;
-use std::fs::{self, File, Permissions};
+use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use serde::Serialize;
@@ -27,18 +27,6 @@ pub(super) fn write_private(path: &Path, text: &str) -> io::Result<()> {
     let mut file = options.open(path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()
-}
-
-/// Creates or replaces a file by renaming, so that a reader or a power cut finds a whole one, and a process
-/// that has mapped the former file keeps it.
-pub(super) fn replace_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let partial = path.with_added_extension("partial");
-    let _ = fs::remove_file(&partial);
-    let mut file = File::create_new(&partial)?;
-    file.set_permissions(Permissions::from_mode(mode))?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(partial, path)
 }
 
 /// Returns `value` as one line of JSON. Characters that could harm a terminal are written as escapes.

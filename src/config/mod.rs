@@ -1,5 +1,5 @@
 //! Parses and validates the configuration once, from files, environment variables and flags. No
-//! other module reads the operator's files, except that `net` reads certificates.
+//! other module of the service reads the operator's files, except that `net` reads certificates.
 //!
 //! There are two formats: Patroni's own YAML, so that a witness can replace `patroni_raft_controller`,
 //! and our JSON, for many clusters and for settings that Patroni lacks.
@@ -9,7 +9,7 @@
 //! 3. `cluster`, `http`, `probe`, `notify` and `appliance` turn that tree into validated types, with the
 //!    parsers in `values`. `warnings` lists likely mistakes.
 //!
-//! `patroni` reads and edits Patroni's configuration, `reload` decides what a new configuration changes,
+//! `patroni` reads Patroni's configuration, `reload` decides what a new configuration changes,
 //! and `remedy_commands` writes the commands that fit the way in which the witness was started.
 
 use std::collections::BTreeMap;
@@ -25,7 +25,6 @@ use crate::util::secret::Secret;
 
 pub mod appliance;
 mod cluster;
-mod document;
 mod error;
 mod http;
 mod notify;
@@ -36,7 +35,7 @@ mod remedy_commands;
 pub mod replaced;
 mod schema;
 mod source;
-mod syntax;
+pub(crate) mod syntax;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -53,15 +52,13 @@ pub use cluster::etcd3::Etcd3Config;
 pub use cluster::placement::{PlacementConfig, VotePolicy, ZonePolicy};
 pub use cluster::selection::{SelectionRules, SkippedFile, StateClaim};
 pub use cluster::timing::Timing;
-pub use document::Document;
 pub use error::{ConfigError, Place, shown};
 pub use http::{HttpConfig, file_token};
 pub use notify::{Channel, HttpFormat, MailRelay, NotifyConfig, NotifyTarget, SHELL};
 pub use patroni::dcs::PatroniDcs;
 pub(crate) use patroni::etcd_leftovers;
 pub use patroni::etcd3_section::Etcd3Section;
-pub use patroni::migration::PatroniFile;
-pub use patroni::ownership::{Accounts, Ownership};
+pub use patroni::file::PatroniFile;
 pub use patroni::server::{PatroniAccess, PatroniServer};
 pub use probe::{LoginHost, ProbeConfig, SslMode};
 pub use reload::port::{PortChange, PortFiles, port_change};
@@ -71,8 +68,9 @@ pub use remedy_commands::action::RemedyAction;
 pub use schema::keys::PASSWORD_FILE;
 pub use schema::suggest::nearest;
 pub use source::demo::DEMO_CLUSTER;
+pub(crate) use source::dialect::check_edited_json;
 pub use source::env::Env;
-pub use source::file::{is_configuration, read_password};
+pub use source::file::{is_configuration, read as read_file, read_password};
 pub use source::load::{DEMO, appliance_alone, load, load_unwritten, load_usable};
 pub use source::variables::{ALLOW_NO_PASSWORD, ON_A_BOARD};
 pub use values::network::Subnet;

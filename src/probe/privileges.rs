@@ -1,8 +1,7 @@
 //! The functions of `privileges.sql`, which run as the superuser and take no argument from the probe's role. Pure.
 
 /// Returns the statements that create the functions for `role`. A superuser runs them in one transaction,
-/// in the probe's database, and can repeat them. They have no comment, double quote or backslash, so they
-/// can be joined into one quoted argument.
+/// in the probe's database, and can repeat them.
 pub fn privileges_sql(role: &str) -> String {
     format!(include_str!("privileges.sql"), role = role)
 }
@@ -23,13 +22,6 @@ pub(super) fn is_permitted(function: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn privileges_fit_into_one_quoted_argument() {
-        let sql = privileges_sql("auditor");
-        assert!(sql.ends_with("TO auditor;\n"));
-        assert!(!sql.contains(['"', '\\']) && !sql.contains("--"));
-    }
 
     /// Otherwise a reader could count as harmless although the hook would not end it.
     #[test]

@@ -1,5 +1,6 @@
 //! Logging, limits and small helpers that any module above `reactor` may use.
 
+pub(crate) mod accounts;
 pub mod bugs;
 pub(crate) mod codes;
 pub(crate) mod container;

@@ -9,8 +9,8 @@ use rustix::process::{Pid, test_kill_process};
 
 use super::rule::Phase;
 use super::wal::{Segment, history_file};
-use crate::cli::local_psql::{self, Session};
 use crate::config::{PatroniAccess, PatroniServer};
+use crate::host::psql::{self, Session};
 use crate::probe::audit::ARCHIVE_GAP_SETTING;
 
 /// The time limit of the statement that records a gap.
@@ -161,7 +161,7 @@ impl<'a> Server<'a> {
              WHERE coalesce(current_setting('{name}', true), '') <> '{value}' \\gexec\n\
              SELECT 1;\n"
         );
-        let mut session = Session::open(local_psql::command(&patroni)?)?;
+        let mut session = Session::open(psql::command(&patroni)?)?;
         let row = session.row(&script, PUBLISH_TIME_MAX);
         row.map(drop)
             .ok_or_else(|| "psql has not recorded the result".into())

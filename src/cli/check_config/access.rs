@@ -1,7 +1,7 @@
 //! Checks that the service's account can read its configuration, if root runs the command. Root reads any
 //! file, so it would otherwise accept one that it has just created with `cp` or an editor.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -10,6 +10,7 @@ use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{set_thread_gid, set_thread_groups, set_thread_uid};
 
 use crate::config::{CONFIG_DIRECTORY, Config, ConfigError, Place, Source};
+use crate::util::accounts::Accounts;
 use crate::util::text::shell_word;
 
 /// The account of the packaged service.
@@ -27,35 +28,17 @@ struct Account {
 }
 
 impl Account {
-    /// Returns the account that owns the state, or else the package's. `passwd` and `groups` are the
-    /// contents of `/etc/passwd` and `/etc/group`.
-    fn find(owner: Option<(u32, u32)>, passwd: &str, groups: &str) -> Option<Self> {
-        let mut accounts = passwd.lines().filter_map(|line| {
-            let mut fields = line.split(':');
-            let name = fields.next()?.to_owned();
-            Some((
-                name,
-                fields.nth(1)?.parse().ok()?,
-                fields.next()?.parse().ok()?,
-            ))
-        });
-        let (name, user, group) = match owner {
-            Some((user, group)) => {
-                let known = accounts.find(|(_, id, _)| *id == user);
-                known.unwrap_or((user.to_string(), user, group))
-            }
-            None => accounts.find(|(name, ..)| name == SERVICE_ACCOUNT)?,
-        };
-        let further_groups = groups.lines().filter_map(|line| {
-            let mut fields = line.split(':').skip(2);
-            let (id, mut members) = (fields.next()?.parse().ok()?, fields.next()?.split(','));
-            members.any(|it| it == name).then_some(id)
-        });
+    /// Returns the account that owns the state, or else the package's.
+    fn find(owner: Option<(u32, u32)>, accounts: &Accounts) -> Option<Self> {
+        let (user, group) = owner.or(accounts.id(SERVICE_ACCOUNT))?;
+        let known = accounts.all().find(|it| it.1 == user);
+        let name = accounts.name(user);
+        let listed = accounts.memberships().filter(|it| it.1 == name);
         Some(Self {
-            further_groups: further_groups.collect(),
+            further_groups: listed.map(|it| it.0).collect(),
+            group: known.map_or(group, |it| it.2),
             name,
             user,
-            group,
         })
     }
 
@@ -106,9 +89,8 @@ pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
     if state.is_none() && !is_packaged {
         return Ok(());
     }
-    let read = |file| fs::read_to_string(file).unwrap_or_default();
     let owner = state.map(|it| (it.uid(), it.gid()));
-    let Some(account) = Account::find(owner, &read("/etc/passwd"), &read("/etc/group")) else {
+    let Some(account) = Account::find(owner, &Accounts::of_host()) else {
         return Ok(());
     };
     // The service must list `conf.d`, but not the directory of the main file.
@@ -139,15 +121,18 @@ mod tests {
 
     #[test]
     fn owner_of_the_state_takes_precedence_over_the_package_account() {
+        let accounts = |passwd: &str| Accounts {
+            passwd: passwd.into(),
+            groups: "ssl-cert:x:110:postgres,pg-witness\nadm:x:4:\n".into(),
+        };
         let passwd = "root:x:0:0::/root:/bin/sh\npg-witness:x:101:103::/:/bin/false\n";
-        let groups = "ssl-cert:x:110:postgres,pg-witness\nadm:x:4:\n";
         let find = |owner| {
-            let it = Account::find(owner, passwd, groups).unwrap();
+            let it = Account::find(owner, &accounts(passwd)).unwrap();
             (it.name, it.user, it.group, it.further_groups)
         };
         assert_eq!(find(None), ("pg-witness".into(), 101, 103, vec![110]));
         assert_eq!(find(Some((0, 0))), ("root".into(), 0, 0, vec![]));
         assert_eq!(find(Some((7, 8))), ("7".into(), 7, 8, vec![]));
-        assert_eq!(Account::find(None, "", groups), None);
+        assert_eq!(Account::find(None, &accounts("")), None);
     }
 }

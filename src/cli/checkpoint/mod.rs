@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use super::check_config::check::ANSWER_TIME;
 use super::failure::Failure;
-use super::local_psql;
 use super::output::print;
 use crate::config::PatroniAccess;
+use crate::host::psql;
 use crate::net::http::{BodyLimit, ClientRequest};
 use crate::reactor::{self, Instant, Timer};
 use crate::util::limits::CONFIG_BYTES_MAX;
@@ -62,7 +62,7 @@ async fn objection(patroni: &PatroniAccess) -> Option<String> {
 }
 
 async fn checkpoint(patroni: &PatroniAccess, deadline: Instant) -> Result<(), String> {
-    let mut psql = local_psql::command(patroni)?;
+    let mut psql = psql::command(patroni)?;
     psql.args(["-o", "/dev/null", "-c", NO_TIMEOUT, "-c", "CHECKPOINT"])
         .stdin(Stdio::null());
     let name = psql.get_program().display().to_string();

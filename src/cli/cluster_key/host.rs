@@ -1,29 +1,20 @@
 //! The files of this server, and its commands `patronictl` and `psql`. It decides nothing.
 
-use std::fs::{self, File, Metadata, Permissions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::fs::{self, File};
+use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::thread;
-use std::time::Duration;
+use std::process::Command;
 
 use zeroize::Zeroizing;
 
 use super::progress::Member;
 use super::settings::REPLICATION;
-use crate::config::{DEFAULT_PATRONI_FILE, Document, PatroniAccess};
-use crate::reactor::Instant;
+use crate::config::{self, DEFAULT_PATRONI_FILE, PatroniAccess};
+use crate::host::file::{self, Ownership};
+use crate::host::{Document, patronictl, retry};
 
 const TRIAL_FILE: &str = "/etc/patroni/config.yml.trial";
-
-/// Patroni acts in its next cycle, and a member's key can be one cycle old.
-const PATIENCE: Duration = Duration::from_secs(30);
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-
-/// The limit for one command, in the notation of `timeout`.
-const COMMAND_TIME: &str = "30";
 
 pub(super) struct Server {
     pub(super) name: String,
@@ -31,8 +22,8 @@ pub(super) struct Server {
     /// Patroni's file, as it is on the disk.
     pub(super) file: Document,
     pub(super) access: PatroniAccess,
-    /// A file of the account that runs Patroni and PostgreSQL.
-    account: Metadata,
+    /// The ownership of a private file of the account that runs Patroni and PostgreSQL.
+    account: Ownership,
     _exclusion: File,
 }
 
@@ -44,17 +35,15 @@ impl Server {
                 "run this command as root on a server, which has {DEFAULT_PATRONI_FILE}"
             ));
         }
-        let exclusion = File::open(path.with_file_name(""))
-            .ok()
-            .filter(|it| it.try_lock().is_ok());
-        let exclusion = exclusion.ok_or("this command is already running on this host")?;
-        let (file, access) = (document(DEFAULT_PATRONI_FILE)?, PatroniAccess::read(path)?);
+        let exclusion = file::lock(path)?;
+        let (file, access) = (Document::read(path)?, PatroniAccess::read(path)?);
         let text = |key| {
             file.text(key)
                 .map(String::from)
                 .ok_or(format!("{DEFAULT_PATRONI_FILE} lacks {key}"))
         };
         let account = fs::metadata(access.data_dir.join("postmaster.pid"));
+        let account = account.map(|it| Ownership::of(&it).with_mode(0o600));
         Ok(Self {
             name: text("name")?,
             scope: text("scope")?,
@@ -67,12 +56,16 @@ impl Server {
 
     /// Writes a file that only Patroni and PostgreSQL can read.
     pub(super) fn install(&self, path: impl AsRef<Path>, text: &str) -> Result<(), String> {
-        write(path.as_ref(), text, &self.account, 0o600)
+        file::write(path.as_ref(), text.as_bytes(), self.account)
     }
 
     /// Installs Patroni's file, and waits until Patroni has read it.
     pub(super) fn configure(&mut self, file: Document) -> Result<(), String> {
-        rewrite(DEFAULT_PATRONI_FILE, &file)?;
+        file::rewrite(
+            DEFAULT_PATRONI_FILE.as_ref(),
+            file.as_str().as_bytes(),
+            None,
+        )?;
         self.file = file;
         // Each reload rewrites this file, after it has configured the REST API.
         let written = || {
@@ -82,7 +75,7 @@ impl Server {
         };
         let before = written();
         retry(|| {
-            let reply = patronictl(
+            let reply = patronictl::run(
                 DEFAULT_PATRONI_FILE,
                 &["reload", "--force", &self.scope, &self.name],
                 "",
@@ -107,7 +100,7 @@ impl Server {
     pub(super) fn try_rest_apis(&self, file: &Document, members: &[&Member]) -> Result<(), String> {
         self.install(TRIAL_FILE, file.as_str())?;
         let result = retry(|| {
-            let output = patronictl(TRIAL_FILE, &["version", &self.scope], "")?;
+            let output = patronictl::run(TRIAL_FILE, &["version", &self.scope], "")?;
             for Member { name, .. } in members {
                 let reply = output
                     .lines()
@@ -144,119 +137,19 @@ impl Server {
         psql.env("PGCONNECT_TIMEOUT", "10")
             .env_remove("HOME")
             .current_dir("/");
-        run(psql.uid(self.account.uid()).gid(self.account.gid()), "").map(drop)
+        patronictl::output(psql.uid(self.account.user).gid(self.account.group), "").map(drop)
     }
 }
 
 /// Returns the dynamic configuration and the members.
 pub(super) fn read_cluster(port: u16) -> Result<(Document, Vec<Member>), String> {
-    let read = |words: &[&str]| -> Result<Document, String> {
-        let output = patronictl(DEFAULT_PATRONI_FILE, words, "")?;
-        Ok(Document::parse("patronictl's output", &output)?)
-    };
-    Ok((
-        read(&["show-config"])?,
-        Member::list(&read(&["list", "--format", "json"])?, port),
-    ))
-}
-
-/// Merges YAML into the dynamic configuration. An attempt fails if another member has just changed that too.
-pub(super) fn apply(change: &str) -> Result<(), String> {
-    let words = ["edit-config", "--force", "--quiet", "--apply", "-"];
-    retry(|| patronictl(DEFAULT_PATRONI_FILE, &words, change).map(drop))
-}
-
-fn patronictl(file: &str, words: &[&str], input: &str) -> Result<String, String> {
-    let mut command = Command::new("timeout");
-    command
-        .args(["--foreground", COMMAND_TIME, "patronictl", "-c", file])
-        .args(words);
-    run(&mut command, input)
-        .map_err(|why| format!("patronictl {} has failed: {why}", words.join(" ")))
-}
-
-/// Returns the command's output, or else its errors.
-fn run(command: &mut Command, input: &str) -> Result<String, String> {
-    let name = command.get_program().to_owned();
-    let failed = |error| format!("cannot run {}: {error}", name.display());
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(failed)?;
-    // A command that has not read its input reports its own error.
-    let _ = child
-        .stdin
-        .take()
-        .map(|mut it| it.write_all(input.as_bytes()));
-    let output = child.wait_with_output().map_err(failed)?;
-    if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into());
-    }
-    let errors = String::from_utf8_lossy(&output.stderr);
-    let errors = errors.trim();
-    Err(match errors.rsplit_once('\n') {
-        _ if errors.is_empty() => output.status.to_string(),
-        Some((_, last)) if errors.contains("Traceback") => last.into(),
-        _ => errors.into(),
-    })
-}
-
-/// Repeats `attempt` until it succeeds, for at most [`PATIENCE`].
-pub(super) fn retry(mut attempt: impl FnMut() -> Result<(), String>) -> Result<(), String> {
-    let began = Instant::now();
-    loop {
-        match attempt() {
-            Err(_) if began.elapsed() < PATIENCE => thread::sleep(RETRY_INTERVAL),
-            result => return result,
-        }
-    }
+    let members = patronictl::run(DEFAULT_PATRONI_FILE, &["list", "--format", "json"], "")?;
+    let members = Document::parse("patronictl's output", &members)?;
+    Ok((patronictl::dynamic()?, Member::list(&members, port)))
 }
 
 pub(super) fn read(path: impl AsRef<Path>) -> Result<Zeroizing<String>, String> {
-    let path = path.as_ref();
-    let bytes = fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()));
-    Ok(String::from_utf8_lossy(&Zeroizing::new(bytes?))
-        .into_owned()
-        .into())
-}
-
-pub(super) fn document(path: &str) -> Result<Document, String> {
-    Ok(Document::parse(path, &read(path)?)?)
-}
-
-pub(super) fn metadata(path: &str) -> Result<Metadata, String> {
-    fs::metadata(path).map_err(|error| format!("cannot read {path}: {error}"))
-}
-
-/// Replaces the content of a file, or of the target of a link, and keeps its owner and mode.
-pub(super) fn rewrite(path: &str, file: &Document) -> Result<(), String> {
-    let (target, before) = (
-        fs::canonicalize(path).unwrap_or(path.into()),
-        metadata(path)?,
-    );
-    write(&target, file.as_str(), &before, before.mode())
-}
-
-/// Replaces a file atomically. It gets the owner of the file `like`.
-pub(super) fn write(path: &Path, text: &str, like: &Metadata, mode: u32) -> Result<(), String> {
-    let partial = path.with_added_extension("partial");
-    let _ = fs::remove_file(&partial);
-    let write = || {
-        // Another account must not open the file before it has its mode.
-        let mut file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&partial)?;
-        fchown(&file, Some(like.uid()), Some(like.gid()))?;
-        file.set_permissions(Permissions::from_mode(mode))?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&partial, path)?;
-        File::open(path.with_file_name(""))?.sync_all()
-    };
-    write().map_err(|error| format!("cannot write {}: {error}", path.display()))
+    Ok(config::read_file(path.as_ref())?.text)
 }
 
 pub(super) fn remove(path: &str) -> Result<(), String> {

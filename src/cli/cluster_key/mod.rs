@@ -11,9 +11,11 @@ use self::progress::{Member, Progress, STAGES, Stage};
 use self::settings::{BOTH, CURRENT, NEXT, REPLICATION};
 use super::failure::Failure;
 use super::new_cluster::key_pair;
-use super::new_cluster::tls::PATRONI_DIRECTORY;
 use super::output::print;
-use crate::config::{CONFIG_DIRECTORY, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Document};
+use crate::config::{CONFIG_DIRECTORY, DEFAULT_FILE, DEFAULT_PATRONI_FILE};
+use crate::host::file::{self, Ownership};
+use crate::host::paths::PATRONI_DIRECTORY;
+use crate::host::{Document, patronictl, retry};
 use crate::net::tls::{self, KeyPairFiles, TlsServer, TlsServerFiles};
 use crate::util::text::escaped;
 
@@ -225,7 +227,7 @@ impl Change {
             });
         }
         if !is_recorded {
-            host::apply(&self.progress().reached(&self.server.name, stage))?;
+            patronictl::apply(&self.progress().reached(&self.server.name, stage))?;
         }
         Ok(())
     }
@@ -254,7 +256,7 @@ impl Change {
             own.clone()
                 .try_for_each(|it| self.server.try_replication(it, NEXT.certificate))
         };
-        host::retry(check).or_else(|why| {
+        retry(check).or_else(|why| {
             // PostgreSQL could not start again with settings for TLS that a reload has rejected.
             self.server.configure(before)?;
             Err(format!(
@@ -304,7 +306,7 @@ impl Change {
             return Ok(());
         }
         if progress.is_unfinished() {
-            host::apply(&progress.completed())?;
+            patronictl::apply(&progress.completed())?;
         }
         print("All members have finished, and accept only the new key.\n");
         Ok(())
@@ -312,7 +314,7 @@ impl Change {
 
     fn remove_interim_files(&self) -> Result<(), String> {
         // A standby's primary_conninfo changes one step after the reload.
-        host::retry(|| {
+        retry(|| {
             let text = host::read(self.server.postgresql_conf())?;
             let is_used = settings::names_interim_file(&text);
             (!is_used).then_some(()).ok_or(format!(
@@ -331,6 +333,8 @@ fn install_for_probe(certificates: &str) -> Result<(), String> {
     let path = CURRENT
         .certificate
         .replacen(PATRONI_DIRECTORY, CONFIG_DIRECTORY, 1);
-    let write = |owner| host::write(Path::new(&path), certificates, &owner, 0o644);
-    host::metadata(DEFAULT_FILE).map_or(Ok(()), write)
+    std::fs::metadata(DEFAULT_FILE).map_or(Ok(()), |it| {
+        let ownership = Ownership::of(&it).with_mode(0o644);
+        file::write(path.as_ref(), certificates.as_bytes(), ownership)
+    })
 }

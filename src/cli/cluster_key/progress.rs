@@ -1,6 +1,6 @@
 //! Decides how far a member may go with a new key, from the stages that the others have recorded. Pure.
 
-use crate::config::Document;
+use crate::host::Document;
 use crate::patroni::settings::catch_up::{KEY, NEXT_KEY, SECTION};
 use crate::util::json;
 
@@ -58,7 +58,11 @@ impl Progress<'_> {
 
     /// Returns the stage and the fingerprint that a member has recorded.
     fn entry(&self, name: &str) -> Option<(Stage, &str)> {
-        let entry = self.dynamic.entry(&format!("{SECTION}.{NEXT_KEY}"), name)?;
+        let entry = self
+            .dynamic
+            .get(&format!("{SECTION}.{NEXT_KEY}"))?
+            .get(name)?
+            .as_str()?;
         let (number, fingerprint) = entry.split_once(' ')?;
         let stage = STAGES
             .into_iter()

@@ -4,7 +4,8 @@
 //! instead, which also makes the REST API read its `cafile` again.
 
 use super::progress::Stage;
-use crate::config::{ConfigError, Document};
+use crate::config::ConfigError;
+use crate::host::Document;
 
 /// The paths of a certificate and of its private key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

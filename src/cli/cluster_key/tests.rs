@@ -1,6 +1,6 @@
 use super::progress::{Member, Progress, STAGES, Stage};
 use super::{records, settings};
-use crate::config::Document;
+use crate::host::Document;
 
 const POSTGRESQL: &str = "
 postgresql:

@@ -9,9 +9,9 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use self::rule::{Replay, Schedule};
 use super::failure::Failure;
-use super::local_psql::{self, Session};
 use super::output::print;
 use crate::config::PatroniAccess;
+use crate::host::psql::{self, Session};
 use crate::net::http::{BodyLimit, ClientRequest};
 use crate::patroni::settings::pre_promote::TIME_MAX;
 use crate::reactor::{self, Instant, Timer};
@@ -79,7 +79,7 @@ fn check(
 ) -> Result<Replay, String> {
     let mut open = match session.take() {
         Some(open) => open,
-        None => Session::open(local_psql::command(patroni)?)?,
+        None => Session::open(psql::command(patroni)?)?,
     };
     let row = open.row(CHECK, deadline.saturating_duration_since(Instant::now()));
     let replay = row.as_deref().and_then(Replay::parse);

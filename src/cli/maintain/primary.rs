@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::backlog::Backlog;
 use super::terminal::print;
-use crate::cli::local_psql::{self, Session};
 use crate::config::PatroniAccess;
+use crate::host::psql::{self, Session};
 
 /// Returns one row, with a word `BYTES:SLOT` for each backlog. The archive has no slot.
 const QUERY: &str = include_str!("backlogs.sql");
@@ -49,7 +49,7 @@ impl BacklogMeter {
 
 fn log_in(file: &Path) -> Result<Session, String> {
     let patroni = PatroniAccess::read(file).map_err(|error| error.to_string())?;
-    let mut psql = local_psql::command(&patroni)?;
+    let mut psql = psql::command(&patroni)?;
     // Peer authentication needs the server's account.
     if let Ok(owner) = fs::metadata(&patroni.data_dir) {
         psql.uid(owner.uid()).gid(owner.gid()).current_dir("/");

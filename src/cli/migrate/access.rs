@@ -7,7 +7,7 @@ use std::path::Path;
 use rustix::fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags};
 use rustix::process::{getegid, geteuid, getgroups};
 
-use crate::config::Ownership;
+use crate::host::file::Ownership;
 
 /// Verifies that files can be created and renamed in `directory`. If it does not exist, checks the
 /// ancestor in which it would be created.

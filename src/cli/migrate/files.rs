@@ -6,20 +6,22 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
-use rustix::process::{getegid, geteuid};
 
 use super::access;
 use super::args::MigrateArgs;
+use super::edit::Edited;
 use super::plan::{LocalMember, PatroniStore};
 use crate::cli::failure::Failure;
 use crate::cli::password;
 use crate::config::{
-    self, Accounts, Bind, ClusterConfig, Config, ConfigSource, DEFAULT_PATRONI_FILE, Env,
-    Etcd3Section, Ownership, PatroniFile,
+    self, Bind, ClusterConfig, Config, ConfigSource, DEFAULT_PATRONI_FILE, Env, Etcd3Section,
+    PatroniFile,
 };
 use crate::disk;
 use crate::driver::offline;
+use crate::host::file::{self, Ownership};
 use crate::net::tls::{TlsClient, TlsServerFiles};
+use crate::util::accounts::Accounts;
 use crate::util::json::encode;
 use crate::util::limits::CLUSTER_NAME_BYTES_MAX;
 use crate::util::secret::Secret;
@@ -78,12 +80,13 @@ impl Files {
     }
 
     /// Returns Patroni's configuration as it is to be.
-    fn changed_patroni(&self, target: PatroniStore) -> Result<PatroniFile, Failure> {
+    fn changed_patroni(&self, target: PatroniStore) -> Result<Edited<'_>, Failure> {
+        let present = Edited::of(&self.patroni)?;
         let needs_login = self.own.is_none() && self.patroni.etcd3_login().is_none();
         let changed = match (target, self.patroni.has_etcd3()) {
-            (PatroniStore::Etcd3, true) if !needs_login => self.patroni.clone(),
-            (PatroniStore::Etcd3, _) => self.patroni.with_etcd3(&self.etcd3)?,
-            (PatroniStore::Raft, false) => self.patroni.clone(),
+            (PatroniStore::Etcd3, true) if !needs_login => present,
+            (PatroniStore::Etcd3, _) => present.with_etcd3(&self.etcd3)?,
+            (PatroniStore::Raft, false) => present,
             // Relative to the folder in which Patroni was started.
             (PatroniStore::Raft, true) if self.raft.data_dir.is_relative() => {
                 return Err(Failure::Failed(format!(
@@ -92,7 +95,7 @@ impl Files {
                     self.raft.self_addr
                 )));
             }
-            (PatroniStore::Raft, true) => self.patroni.without_etcd3(&self.etcd3.address)?,
+            (PatroniStore::Raft, true) => present.without_etcd3(&self.etcd3.address)?,
         };
         let journal = pysyncobj_file(&self.raft, "journal");
         Ok(changed.restricted(&journal, &Accounts::of_host()))
@@ -251,10 +254,9 @@ impl Files {
             PatroniStore::Etcd3 => self.reset_member(order, env)?,
         }
         // Patroni's file comes first: after an interruption, the next run takes the password from it.
-        patroni.write()?;
+        patroni.write().map_err(Failure::Failed)?;
         if order.target == PatroniStore::Etcd3 && self.own.is_none() {
-            create(&order.config, &self.new_config(order))
-                .map_err(|error| Failure::Failed(format!("{}: {error}", order.config.display())))?;
+            create(&order.config, &self.new_config(order)).map_err(Failure::Failed)?;
         }
         Ok(())
     }
@@ -368,14 +370,11 @@ fn member_config(raft: &ClusterConfig, etcd3: &Etcd3Section, patroni: &Path) -> 
 }
 
 /// Creates a file that only the service can read. It is there as a whole or not at all.
-fn create(path: &Path, text: &str) -> io::Result<()> {
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder)?;
-    }
+fn create(path: &Path, text: &str) -> Result<(), String> {
     // Without the account the file is root's.
-    let (user, group) = account().unwrap_or((geteuid().as_raw(), getegid().as_raw()));
-    let mode = 0o600;
-    Ownership { user, group, mode }.write(path, text)
+    let own = Ownership::own(0o600);
+    let (user, group) = account().unwrap_or((own.user, own.group));
+    file::write(path, text.as_bytes(), Ownership { user, group, ..own })
 }
 
 /// User and group of the service's account.

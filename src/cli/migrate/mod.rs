@@ -30,7 +30,9 @@ use crate::util::text::shell_word;
 
 mod access;
 pub(super) mod args;
+mod edit;
 mod files;
+mod ownership;
 mod patroni;
 mod plan;
 mod postmaster;

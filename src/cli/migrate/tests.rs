@@ -92,17 +92,21 @@ fn what_could_not_be_written_is_refused_at_the_first_look() {
     let moved = format!("{RAFT}etcd3: {{host: localhost}}\n");
     let moved_in_a_line =
         format!("{{{FLOW}, etcd3: {{host: localhost, username: u, password: p}}}}\n");
-    let cannot = "cannot be changed automatically";
     for (target, text, wanted) in [
         (Etcd3, format!("---\n{RAFT}"), ""),
         (Etcd3, format!("{FLOW}\n"), ""),
-        (Etcd3, format!("{RAFT}...\n"), cannot),
-        (Etcd3, format!("{{{FLOW}}}\n"), cannot),
-        (Etcd3, format!("  {FLOW}\n"), cannot),
+        (Etcd3, format!("{RAFT}...\n"), ""),
+        (Etcd3, format!("{{{FLOW}}}\n"), ""),
+        (Etcd3, format!("  {FLOW}\n"), ""),
         // There is nothing to change.
         (Etcd3, moved_in_a_line.clone(), ""),
         (Raft, format!("{RAFT}...\n"), ""),
-        (Raft, moved_in_a_line, cannot),
+        (Raft, moved_in_a_line, ""),
+        (
+            Raft,
+            format!("{RAFT}etcd3: &x {{host: localhost}}\nother: *x\n"),
+            "remove etcd3 by hand",
+        ),
         (Raft, moved.replace("/raft", "raft"), "is a relative path"),
         (Raft, moved, ""),
     ] {

@@ -1,5 +1,5 @@
 //! `pg-witness new-cluster`: writes the files and install scripts of two servers and their witness.
-//! `replace-host` does that for one host of a running cluster. This file, `key_pair`, `this_host`, `existing::inspect`
+//! `replace-host` does that for one host of a running cluster. This file, `key_pair`, `roles`, `this_host`, `existing::inspect`
 //! and `replacement::survey` do the I/O; the other submodules are pure.
 
 use std::fs::{self, DirBuilder};
@@ -32,6 +32,7 @@ mod patroni;
 mod platform;
 mod ports;
 pub mod replacement;
+pub(super) mod roles;
 mod script;
 mod secrets;
 mod text;

@@ -6,14 +6,20 @@ use super::host::NewHost;
 use super::ports::REST_API_PORT;
 use super::secrets::{ClusterSecrets, PROBE_ROLE, REWIND_ROLE, RolePassword, WRITE_CHECK_ROLE};
 use super::text::only_if;
-use super::tls::{CLUSTER, Identity, PATRONI_DIRECTORY};
+use super::tls::{CLUSTER, Identity};
 use super::verification::Verification;
 use crate::config::Etcd3Section;
+use crate::host::paths::PATRONI_DIRECTORY;
+use crate::host::settings::sizing::{
+    RESERVED_CONNECTIONS, UNSIZED_CONNECTIONS, UNSIZED_SLOT_LIMIT, UNSIZED_WAL_KEEP,
+};
 use crate::patroni::settings::{IDENT_MAP, catch_up, pre_promote};
-use crate::probe::privileges_sql;
 
 /// The user name for Patroni's REST API.
 const USER: &str = "patroni";
+
+const SIZED: &str = "
+        # The install script sizes this value for its host, unless you change it.";
 
 const LOGIN_TIMEOUT: &str = "
         # After a hang, the old primary's shutdown waits this long for abandoned logins.
@@ -21,11 +27,6 @@ const LOGIN_TIMEOUT: &str = "
 
 /// The first version of PostgreSQL that has `reserved_connections`.
 const RESERVED_SLOTS_VERSION: u8 = 16;
-
-const RESERVED_SLOTS: &str = "
-        # Only pg_rewind and the checks can use the last 15. See pg-witness help exhausted-connections.
-        max_connections: 115
-        reserved_connections: 15";
 
 /// Patroni's defaults of 10 would let consumers lock the standby out. A table sync takes a further slot and sender.
 const REPLICATION_LIMITS: &str = "
@@ -150,19 +151,14 @@ fn replication_role(cluster: &NewCluster) -> &'static str {
 fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
     let existing = cluster.existing.as_deref();
     let reserves_slots = cluster.postgresql >= RESERVED_SLOTS_VERSION;
-    let grant = format!(
-        "\n    -c \"GRANT pg_use_reserved_connections TO {REWIND_ROLE}, {WRITE_CHECK_ROLE}\""
-    );
-    let indented = |sql: &str| sql.trim_end().replace('\n', "\n    ");
-    let initdb = format!(
-        include_str!("initdb.yml.in"),
-        bin_dir = cluster.os.bin_dir(cluster.postgresql),
-        rewind_role = REWIND_ROLE,
-        check_role = WRITE_CHECK_ROLE,
-        reserved_slots = only_if(reserves_slots, &grant),
-        privileges = indented(&privileges_sql(WRITE_CHECK_ROLE)),
-        sessions = indented(super::secrets::SESSIONS_SQL),
-        check_verifier = secrets.write_check.verifier,
+    let verifier = &secrets.write_check.verifier;
+    let initdb = format!(include_str!("initdb.yml.in"), check_verifier = verifier);
+    let reserved_slots = format!(
+        "
+        # This includes the reserved connections.{SIZED}
+        max_connections: {UNSIZED_CONNECTIONS}
+        # Only pg_rewind and the checks can use these. See pg-witness help exhausted-connections.
+        reserved_connections: {RESERVED_CONNECTIONS}"
     );
     let slot_limit_mb = existing.and_then(ExistingServer::slot_limit_mb);
     let list =
@@ -176,14 +172,19 @@ fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
         catch_up_section = catch_up::SECTION,
         revision = catch_up::REVISION,
         pre_promote = pre_promote::generated(),
-        wal_keep_size = existing.map_or("1GB".into(), |it| format!("{}MB", it.wal_keep_mb())),
-        slot_limit = slot_limit_mb.map_or("4GB".into(), |it| format!("{it}MB")),
+        wal_keep_size = existing.map_or(UNSIZED_WAL_KEEP.into(), |it| format!(
+            "{}MB",
+            it.wal_keep_mb()
+        )),
+        slot_limit = slot_limit_mb.map_or(UNSIZED_SLOT_LIMIT.into(), |it| format!("{it}MB")),
+        sized_keep = only_if(existing.is_none(), SIZED),
+        sized_limit = only_if(slot_limit_mb.is_none(), SIZED),
         login_timeout = only_if(cluster.stall_failover, LOGIN_TIMEOUT),
         carried_over = match existing {
             Some(server) => server.parameters_yaml(),
             None => [
                 REPLICATION_LIMITS,
-                only_if(reserves_slots, RESERVED_SLOTS),
+                only_if(reserves_slots, &reserved_slots),
                 only_if(cluster.postgresql >= DOUBLED_LOCKS_VERSION, DOUBLED_LOCKS),
             ]
             .concat(),

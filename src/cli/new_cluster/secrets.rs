@@ -10,11 +10,6 @@ pub(super) const PROBE_ROLE: &str = "pg_witness_probe";
 /// The role with which the servers run the sync check and the write check.
 pub(super) const WRITE_CHECK_ROLE: &str = "write_check";
 
-/// Exempts the sessions of Patroni, `pg_rewind` and the checks from those defaults of applications that
-/// would break them, and returns a note if it cannot. It keeps existing settings, and can be repeated. Like
-/// `privileges.sql`, it must fit into one quoted argument.
-pub(super) const SESSIONS_SQL: &str = include_str!("script/sessions.sql");
-
 /// The role of `pg_rewind`, which would otherwise need the superuser's password.
 pub(super) const REWIND_ROLE: &str = "patroni_rewind";
 

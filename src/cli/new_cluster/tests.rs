@@ -444,7 +444,8 @@ fn the_files_are_private_and_make_one_group() {
             assert_eq!(mode(&directory.join(&file)), 0o600, "{file}");
             let (host, name) = file.split_once('/').unwrap_or_default();
             let script = fs::read_to_string(directory.join(host).join(script::NAME));
-            let is_used = script.is_ok_and(|it| it.contains(name));
+            // The manual of 0.10.0 reads this file.
+            let is_used = name == "sizing.sh" || script.is_ok_and(|it| it.contains(name));
             assert!(
                 is_used || instructions::text(&cluster).contains(&file),
                 "{file}"

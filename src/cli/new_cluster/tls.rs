@@ -6,9 +6,6 @@
 use super::host::NewHost;
 use crate::net::tls::Issuer;
 
-/// The directory of the files that Patroni and PostgreSQL read.
-pub(in crate::cli) const PATRONI_DIRECTORY: &str = "/etc/patroni";
-
 /// A certificate, as the names of files in a server's generated directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Identity {

@@ -92,11 +92,11 @@ fn a_state_is_touched_only_for_a_cluster_that_was_configured() {
     let folder = tempfile::tempdir().unwrap();
     let home = folder.path().display().to_string();
     let env = Env::default().with("HOME", &home);
-    let config = config::load(&ConfigSource::default(), &env).unwrap();
+    let config = crate::config::load(&ConfigSource::default(), &env).unwrap();
     let refused = with_cluster(&config, "orders", async |_, _| Ok(()));
     let message = refused.unwrap_err().to_string();
     assert!(message.contains("--config FILE"), "{message}");
-    assert!(with_cluster(&config, config::DEMO_CLUSTER, async |_, _| Ok(())).is_ok());
+    assert!(with_cluster(&config, crate::config::DEMO_CLUSTER, async |_, _| Ok(())).is_ok());
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::file::{self, Text};
-use crate::config::error::ConfigError;
+use crate::config::error::{ConfigError, Place};
 use crate::config::schema::keys;
 use crate::config::syntax::{json, yaml};
 
@@ -43,4 +43,11 @@ pub fn misread_json(file: &Text) -> Option<ConfigError> {
     let root = yaml::parse(&file.text, &file.place).ok()?;
     root.get("clusters")
         .map(|_| file.place.key("clusters").refuse(why))
+}
+
+/// Refuses an edit that gives pg-witness's JSON an unknown key, or a value of the wrong type.
+pub fn check_edited_json(before: &str, after: &str, place: &Place) -> Result<(), ConfigError> {
+    let mut schemas = [keys::FILE, keys::CLUSTER].into_iter();
+    let schema = schemas.find(|it| json::read(before, place, it).is_ok());
+    schema.map_or(Ok(()), |it| json::read(after, place, it).map(drop))
 }

@@ -12,6 +12,7 @@ use super::env::Env;
 use super::variables::ON_A_BOARD;
 use crate::config::ClusterConfig;
 use crate::config::error::{ConfigError, Located, Place};
+use crate::util::accounts::Accounts;
 use crate::util::container;
 use crate::util::limits::{CLUSTERS_MAX, CONFIG_BYTES_MAX, CONFIG_FILES_MAX, PASSWORD_BYTES_MAX};
 use crate::util::secret::Secret;
@@ -60,29 +61,23 @@ impl Text {
 
 /// Returns the commands that restrict a file to the account that needs to read it.
 fn commands_to_hide(path: &Path) -> String {
-    let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let accounts = Accounts::of_host();
     let owner = fs::metadata(path).map_or(0, |metadata| metadata.uid());
     let us = rustix::process::geteuid().as_raw();
     container::on_host(path, |file| hide(file, owner, us, &accounts))
 }
 
 /// Returns the commands with which the user `us` restricts access to a file. Root may have written
-/// it for a service, which must still be able to read it. `accounts` is the content of
-/// `/etc/passwd`.
-fn hide(file: &str, owner: u32, us: u32, accounts: &str) -> String {
+/// it for a service, which must still be able to read it.
+fn hide(file: &str, owner: u32, us: u32, accounts: &Accounts) -> String {
     let word = shell_word(file);
     let readers = [
         ("/etc/pg-witness/", "pg-witness"),
         ("/etc/patroni/", "postgres"),
     ];
-    let number = |name: &str| {
-        let mut lines = accounts.lines();
-        let account = lines.find(|line| line.split(':').next() == Some(name))?;
-        account.split(':').nth(2)?.parse::<u32>().ok()
-    };
     let mut readers = readers.into_iter();
     let reader = readers.find(|(folder, _)| file.starts_with(folder));
-    match reader.and_then(|(_, name)| Some((name, number(name)?))) {
+    match reader.and_then(|(_, name)| Some((name, accounts.id(name)?.0))) {
         Some((name, reader)) if us == 0 && owner != reader => {
             format!("chown {name} {word} && chmod 600 {word}")
         }
@@ -327,8 +322,12 @@ mod tests {
 
     #[test]
     fn permission_remedy_keeps_the_file_readable_by_its_service() {
-        let accounts =
+        let passwd =
             "root:x:0:0::/root:/bin/bash\npg-witness:x:101:103::/var/lib/pg-witness:/bin/false\n";
+        let accounts = &Accounts {
+            passwd: passwd.into(),
+            groups: String::new(),
+        };
         let (ours, patroni) = ("/etc/pg-witness/a.password", "/etc/patroni/config.yml");
         for (file, owner, us, remedy) in [
             ("w.yml", 0, 0, "chmod 600 w.yml"),

@@ -30,7 +30,7 @@ pub(in crate::patroni) fn milliseconds(config: &Object<'_>, path: &[&str]) -> Op
 }
 
 /// Reads a size as PostgreSQL reads a parameter whose own unit is the megabyte.
-pub(in crate::patroni) fn megabytes(config: &Object<'_>, path: &[&str]) -> Option<i32> {
+pub(crate) fn megabytes(config: &Object<'_>, path: &[&str]) -> Option<i32> {
     let (number, unit) = quantity(config, path)?;
     let exponent = match &*unit {
         "B" => -2,

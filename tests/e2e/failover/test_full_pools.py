@@ -23,9 +23,7 @@ class Postgres18(Addon):
         command[command.index("--postgresql") + 1] = "18"
 
     def customize(self, patroni, node):
-        bin_dir, bootstrap = str(majors()[18]), patroni["bootstrap"]
-        bootstrap["post_bootstrap"] = bootstrap["post_bootstrap"].replace(patroni["postgresql"]["bin_dir"], bin_dir)
-        patroni["postgresql"]["bin_dir"] = bin_dir
+        patroni["postgresql"]["bin_dir"] = str(majors()[18])
 
 
 class Pools:

@@ -165,8 +165,7 @@ class LateRole(Checked):
     def customize(self, patroni, node):
         super().customize(patroni, node)
         bootstrap = patroni["bootstrap"]
-        assert " -Xc " in bootstrap["post_bootstrap"]
-        bootstrap["post_bootstrap"] = bootstrap["post_bootstrap"].replace(" -Xc ", " -c 'SELECT pg_sleep(12)' -Xc ")
+        bootstrap["post_bootstrap"] = f"""sh -c 'sleep 12; exec "$@"' - {bootstrap["post_bootstrap"]}"""
 
 
 @scenario(**{**CHECKED, "addons": (LateRole,)})

@@ -92,10 +92,8 @@ def prepare_server(node: Node, directory: Path) -> None:
     """Runs the lines of a generated `install.sh` for the certificates, the sizing, the start of PostgreSQL,
     the commit guard and the kernel's settings, if it has any."""
     script = directory / "install.sh"
-    functions = (
-        r"add \S+ \S+\.(?:crt|key|secret)|turn_ssl_on|provide_certificate|\. \./sizing|size_memory|.* size_cluster|wrap_postgres"
-        r"|wrap_base_backup|shorten_keepalive|solicit_neighbors_sooner"
-    )
+    previous = r"\. \./sizing|size_memory|.* size_cluster|wrap_postgres|wrap_base_backup|shorten_keepalive|solicit_neighbors_sooner"
+    functions = rf"add \S+ \S+\.(?:crt|key|secret)|pg-witness prepare|{previous}"
     lines = re.findall(rf"(?m)^(?:{functions})\b.*", script.read_text() if script.exists() else "")
     if lines:
         script_text = "\n".join(["set -eu", f"cd {directory}", ". ./functions.sh", *lines])

@@ -80,15 +80,15 @@ class LoopbackCluster:
     def _adapt_patroni(self, name: str, timing: dict[str, int]) -> None:
         home, config = self.home(name), yaml.safe_load(self._read(name, "patroni.yml"))
         bootstrap, server, programs = config["bootstrap"], config["postgresql"], str(paths.POSTGRES_BIN)
-        bootstrap["post_bootstrap"] = bootstrap["post_bootstrap"].replace(server["bin_dir"], shlex.quote(programs))
         bootstrap["dcs"] |= timing
         # The account is not `postgres`, and only it can reach the socket. Every TCP client has the address 127.0.0.1.
         bootstrap["dcs"]["postgresql"]["pg_hba"] = [
             re.sub(r"peer.*", "trust", record).replace("/32", "/8")
             for record in bootstrap["dcs"]["postgresql"]["pg_hba"]
         ]
-        # Both hooks read Patroni's file, and the one at the default path may belong to a real cluster.
+        # The hooks read Patroni's file, and the one at the default path may belong to a real cluster.
         hooks, file = bootstrap["dcs"]["postgresql"], shlex.quote(str(home / "patroni.yml"))
+        bootstrap["post_bootstrap"] += f" --patroni {file}"
         server["before_stop"] = f"{hooks['before_stop']} {file}"
         server["pre_promote"] = hooks["pre_promote"].replace(" &'", f' "$0" &\' {file}')
         # Both servers have the same port, so neither listens on localhost.

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use zeroize::Zeroizing;
 
-use crate::cli::new_cluster::tls::PATRONI_DIRECTORY;
+use crate::host::paths::PATRONI_DIRECTORY;
 
 /// Parts of the names of the options that are secret, such as `ldapbindpasswd` and `radiussecrets`.
 const SECRET_NAMES: [&str; 2] = ["passw", "secret"];

@@ -8,10 +8,10 @@ use std::path::Path;
 use self::facts::Facts;
 use self::hba::SecretFile;
 use super::address::HostAddress;
-use super::secrets::{ClusterSecrets, REWIND_ROLE, SESSIONS_SQL, WRITE_CHECK_ROLE};
+use super::secrets::{ClusterSecrets, REWIND_ROLE, WRITE_CHECK_ROLE};
 use super::text::only_if;
-use crate::cli::commit_guard;
-use crate::probe::privileges_sql;
+use crate::host::paths::{GUARD_MODULE, GUARD_SESSION_FILE};
+use crate::host::settings::sizing;
 use crate::util::text::is_harmful;
 
 mod certificate;
@@ -98,14 +98,14 @@ impl ExistingServer {
             .names("file")
             .chain(facts.included.iter().map(String::as_str));
         let outside = included
-            .filter(|it| !is_in(it, config_dir) && *it != commit_guard::SESSION_FILE)
+            .filter(|it| !is_in(it, config_dir) && *it != GUARD_SESSION_FILE)
             .chain([config_dir]);
         let outside =
             BTreeSet::from_iter(outside.filter(|it| !is_in(it, data_dir)).map(String::from));
         let used = facts.rows("access");
         let used = used.filter(|[it, ..]| !is_in(it, data_dir) && !is_in(it, config_dir));
         // Each server's script installs the guard for its own processor.
-        let used = used.filter(|[it, ..]| *it != commit_guard::MODULE);
+        let used = used.filter(|[it, ..]| *it != GUARD_MODULE);
         let required_paths =
             BTreeMap::from_iter(used.map(|[path, test, _]| (path.into(), test.into())));
         let names = |kind| BTreeSet::from_iter(facts.names(kind).map(String::from));
@@ -190,15 +190,9 @@ impl ExistingServer {
         addresses.join(",")
     }
 
-    /// Returns a directory on the disk of `pg_wal`. The second server has it before it has any data.
-    pub(super) fn wal_disk(&self) -> &str {
-        let parent = || Path::new(self.wal_dir.as_ref()?).parent()?.to_str();
-        parent().unwrap_or(&self.data_dir)
-    }
-
     /// Returns the `wal_keep_size` with which `pg_rewind` finds the last common checkpoint.
     pub(super) fn wal_keep_mb(&self) -> i64 {
-        (self.number("wal_keep_size")).max(self.number("max_wal_size"))
+        sizing::wal_keep_size(self.number("wal_keep_size"), self.number("max_wal_size"))
     }
 
     /// Returns the server's `max_slot_wal_keep_size`, unless it has no limit.
@@ -264,27 +258,20 @@ impl ExistingServer {
 
     /// Returns the statements that replace Patroni's bootstrap. They can be run again.
     pub(super) fn roles_sql(&self, secrets: &ClusterSecrets) -> String {
-        let mut text = String::from("-- Written by pg-witness new-cluster.\n");
-        for (role, options, password) in [
-            (REPLICATION_ROLE, "LOGIN REPLICATION", &secrets.replication),
-            (REWIND_ROLE, "LOGIN", &secrets.rewind),
-            (WRITE_CHECK_ROLE, "LOGIN", &secrets.write_check),
-        ] {
-            text += &format!(
-                "DO 'BEGIN CREATE ROLE {role}; EXCEPTION WHEN duplicate_object THEN END';\n\
-                 ALTER ROLE {role} {options} PASSWORD '{}';\n",
-                password.verifier
-            );
-        }
-        text += &privileges_sql(WRITE_CHECK_ROLE);
-        text += SESSIONS_SQL;
-        text + &format!(
-            "GRANT CONNECT ON DATABASE postgres TO {REWIND_ROLE}, {WRITE_CHECK_ROLE};\n\
+        let logins = [
+            [
+                REPLICATION_ROLE,
+                "LOGIN REPLICATION",
+                &secrets.replication.verifier,
+            ],
+            [REWIND_ROLE, "LOGIN", &secrets.rewind.verifier],
+            [WRITE_CHECK_ROLE, "LOGIN", &secrets.write_check.verifier],
+        ];
+        format!(
+            "-- Written by pg-witness new-cluster.\n{}\
              GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),\n    \
-             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO {REWIND_ROLE};\n\
-             -- Logical replication keeps its timeout.\n\
-             ALTER ROLE ALL SET wal_sender_timeout = {};\n",
-            self.number("wal_sender_timeout")
+             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO {REWIND_ROLE};\n",
+            super::roles::sql(&logins, &self.number("wal_sender_timeout").to_string())
         )
     }
 }

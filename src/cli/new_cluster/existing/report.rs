@@ -7,7 +7,8 @@ use super::{ExistingServer, REPLICATION_ROLE, REWIND_ROLE};
 use crate::cli::new_cluster::args::NewCluster;
 use crate::cli::new_cluster::ports::REST_API_PORT;
 use crate::cli::new_cluster::secrets::WRITE_CHECK_ROLE;
-use crate::cli::new_cluster::tls::{OwnCertificate, PATRONI_DIRECTORY};
+use crate::cli::new_cluster::tls::OwnCertificate;
+use crate::host::paths::PATRONI_DIRECTORY;
 use crate::util::text::escaped;
 
 pub(in crate::cli::new_cluster) fn text(cluster: &NewCluster, server: &ExistingServer) -> String {

@@ -170,9 +170,9 @@ impl Replacement {
     fn completion_of_server(&self) -> Vec<String> {
         let (scope, name) = (&self.cluster.name, &self.new.name);
         let mut steps = Vec::new();
-        if self.survivor.patroni_yml.contains(SYNCHRONIZED_SLOTS) {
+        if self.survivor.patroni_yml.has(SYNCHRONIZED_SLOTS) {
             let edit = format!(
-                r"sed -i 's/\({SYNCHRONIZED_SLOTS}:\).*/\1 {}/' {DEFAULT_PATRONI_FILE}",
+                "pg-witness config set {DEFAULT_PATRONI_FILE} {SYNCHRONIZED_SLOTS}={}",
                 slot_name(name)
             );
             let heading = "Here, let logical consumers wait for the new server";

@@ -1,11 +1,20 @@
 # The functions for a host that is a member of the cluster $scope.
 find_service
 
+# has_member FILE ADDRESS: sets $config to FILE, and $cluster to the start of that member's keys, if FILE has the member.
+has_member() {
+    index=$(cluster_values self_addr "$1" | grep -nxF "$2") || return
+    config=$1 cluster=
+    ! document get "$1" clusters >/dev/null 2>&1 || cluster=clusters.$((${index%%:*} - 1)).
+}
+
 # find_own ADDRESS...: sets $own to the Raft address of this host, if it is one of these, and $config to the cluster's file.
 find_own() {
     [ "$(id -u)" = 0 ] || refuse 'run this script as root'
-    for config in "/etc/pg-witness/conf.d/$scope.json" /etc/pg-witness/config /etc/pg-witness/conf.d/*.json; do
-        for own; do ! grep -qs "\"self_addr\": *\"$own\"" "$config" || return 0; done
+    for candidate in "/etc/pg-witness/conf.d/$scope.json" /etc/pg-witness/config /etc/pg-witness/conf.d/*.json; do
+        [ -e "$candidate" ] || continue
+        require_editor
+        for own; do ! has_member "$candidate" "$own" || return 0; done
     done
     false
 }
@@ -13,11 +22,12 @@ find_own() {
 # Succeeds on a witness of several clusters. A restart of its process would need all of them to be healthy.
 is_shared() {
     [ ! -e /etc/patroni/config.yml ] &&
-        [ "$(grep -sho '"self_addr"' /etc/pg-witness/config /etc/pg-witness/conf.d/*.json | wc -l)" -gt 1 ]
+        [ "$(cluster_values self_addr /etc/pg-witness/config /etc/pg-witness/conf.d/*.json | wc -l)" -gt 1 ]
 }
 
 is_complete() {
-    witness status --json --cluster "$scope" | grep '"reachable":3,' | grep -q '"survives-one-more-loss":true'
+    [ "$(witness status --json --cluster "$scope" |
+        document get /dev/stdin status.clusters.0.raft.reachable status.clusters.0.raft.survives-one-more-loss | xargs)" = '3 true' ]
 }
 
 # With three votes, the quorum survives the restart of this member. On a shared witness, the caller has changed

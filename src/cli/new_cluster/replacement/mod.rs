@@ -13,8 +13,10 @@ use super::host::NewHost;
 use super::os::Distribution;
 use super::ports::{RAFT_PORT, REST_API_PORT};
 use super::secrets::ClusterSecrets;
-use super::tls::{CLUSTER, ISSUED, ISSUER_FILE, OwnCertificate, PATRONI_DIRECTORY};
+use super::tls::{CLUSTER, ISSUED, ISSUER_FILE, OwnCertificate};
 use crate::config::{Commands, replaced, shown};
+use crate::host::Document;
+use crate::host::paths::PATRONI_DIRECTORY;
 use crate::net::tls::Issuer;
 use crate::util::json;
 
@@ -43,8 +45,8 @@ struct Survivor {
     os: Distribution,
     has_pinned_patroni: bool,
     postgresql_port: u16,
-    patroni_yml: Zeroizing<String>,
-    witness_json: Zeroizing<String>,
+    patroni_yml: Document,
+    witness_json: Document,
     /// The Raft password, escaped for JSON, and the token for the successor's status page.
     secrets: ClusterSecrets,
     /// The CA's certificate, if the cluster was created with `--tls`.
@@ -154,9 +156,12 @@ impl Replacement {
             files.extend(keys.map(|(name, text)| file(new, name, text.as_str())));
             copies::pg_witness(&survivor.witness_json, &survivor.host, old, new)?
         } else {
-            files::pg_witness(cluster, new, &survivor.secrets)
+            Document::parse(
+                "pg-witness.json",
+                &files::pg_witness(cluster, new, &survivor.secrets),
+            )?
         };
-        files.push(file(new, "pg-witness.json", copies::joining(&json.into())?));
+        files.push(file(new, "pg-witness.json", copies::joining(json)?));
         let digest = replaced::digest(survivor.raft_password().as_bytes());
         files.push(file(
             new,
@@ -188,15 +193,11 @@ impl Survivor {
 
     /// Returns how replication verifies PostgreSQL, unless it does so with the files of `--tls` or the cluster's key pair.
     fn own_certificate(&self) -> Option<OwnCertificate> {
-        let login = self
-            .patroni_yml
-            .lines()
-            .skip_while(|it| it.trim() != "replication:");
         let value = |key| {
-            let value = login.clone().find_map(|it| it.trim().strip_prefix(key));
-            value.unwrap_or_default().trim_matches([' ', '"', '\''])
+            let key = format!("postgresql.authentication.replication.{key}");
+            self.patroni_yml.text(&key).unwrap_or_default()
         };
-        let trusted = value("sslrootcert:");
+        let trusted = value("sslrootcert");
         let name = trusted
             .strip_prefix(PATRONI_DIRECTORY)
             .and_then(|it| it.strip_prefix('/'));
@@ -207,7 +208,7 @@ impl Survivor {
             .shared_keys
             .iter()
             .find(|it| Some(it.0) == name && it.0 == ISSUER_FILE);
-        Some(match (value("sslmode:"), copied) {
+        Some(match (value("sslmode"), copied) {
             ("verify-full", Some((_, text))) => {
                 OwnCertificate::Verified(Issuer::Pem(text.to_string()))
             }

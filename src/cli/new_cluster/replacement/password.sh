@@ -23,24 +23,15 @@ has_begun() { accepts "$first" "$new" || accepts "$second" "$new"; }
 
 is_standby() {
     leader=$(witness dcs get --cluster "$scope" leader) || return
-    [ "$own" != "$third" ] && ! grep -qE "^name: *[\"']?$leader([^a-zA-Z0-9_.-]|\$)" /etc/patroni/config.yml
+    [ "$own" != "$third" ] && [ "$(document get /etc/patroni/config.yml name)" != "$leader" ]
 }
 
-has_new_password() { printf '"%s"\n' "$new" | grep -qFf - "$1"; }
+has_password() { [ "$(document get --if-exists "$config" "${cluster}password")" = "$1" ]; }
 
-# replace_password FILE
 replace_password() {
-    ! has_new_password "$1" || return 0
-    [ "$(printf '"%s"\n' "$old_in_json" | grep -oFf - "$1" | wc -l)" = 1 ] ||
-        refuse "$1 does not contain the old Raft password exactly once; see pg-witness help raft-password"
-    text=$(cat "$1")
-    printf '%s"%s"%s\n' "${text%%\""$old_in_json"\"*}" "$new" "${text#*\""$old_in_json"\"}" |
-        create "$(realpath "$1")" write_like "$1"
-}
-
-# write_like MODEL FILE: writes the input to FILE, with the owner and mode of MODEL.
-write_like() {
-    (umask 077 && cat > "$2") && chown "$(stat -Lc %u:%g "$1")" "$2" && chmod "$(stat -Lc %a "$1")" "$2"
+    ! has_password "$new" || return 0
+    has_password "$old" || refuse "$config does not contain the old Raft password; see pg-witness help raft-password"
+    printf '%s\n' "$new" | document set "$config" "${cluster}password" >/dev/null
 }
 
 servers_have_changed() { accepts "$first" "$new" && accepts "$second" "$new"; }
@@ -48,9 +39,7 @@ servers_have_changed() { accepts "$first" "$new" && accepts "$second" "$new"; }
 all_have_changed() { servers_have_changed && accepts "$third" "$new"; }
 
 # A reload restarts a member whose partner_addrs have changed, even if only in their order.
-swap_partners() {
-    sed -i --follow-symlinks "s,\"$first\",@FIRST@,; s,\"$second\",\"$first\",; s,@FIRST@,\"$second\"," "$config"
-}
+swap_partners() { document replace "$config" --in "${cluster}partner_addrs" "$first=$second" "$second=$first" >/dev/null; }
 
 # The job runs a private copy of this script, so that the operator can delete the original.
 start_job() {
@@ -75,10 +64,10 @@ finish() {
 await_new_password() { await 60 accepts "$own" "$new" || refuse 'pg-witness has not read the new password; see its log'; }
 
 change_member() {
-    if ! has_new_password "$config"; then
+    if ! has_password "$new"; then
         await 10 is_complete || has_begun || refuse 'the Raft group must have three of three votes; see pg-witness status'
         is_standby || require_changed "$first" "$second"
-        replace_password "$config"
+        replace_password
     fi
     # This restart needs no lock, because the servers begin theirs only when the witness accepts the new password.
     if is_shared && servers_have_changed; then
@@ -104,7 +93,7 @@ change_member() {
 
 # Only a restart also closes the connections that were opened with the old password.
 restart_member() {
-    has_new_password "$config" || refuse 'first run this script without an option, on all three hosts'
+    has_password "$new" || refuse 'first run this script without an option, on all three hosts'
     require_changed "$first" "$second" "$third"
     await 30 is_complete || refuse 'the Raft group must have three of three votes; see pg-witness status'
     ! is_shared || swap_partners
@@ -115,10 +104,11 @@ restart_member() {
 # change_appliance DIRECTORY: an appliance reboots, and then accepts only the new password.
 change_appliance() {
     own=$third
-    grep -qs "\"self_addr\": *\"$own\"" "$1/pg-witness.json" || refuse "$1 is not the directory of the appliance $own"
+    require_editor
+    has_member "$1/pg-witness.json" "$own" || refuse "$1 is not the directory of the appliance $own"
     require_changed "$first" "$second"
     has_begun || refuse 'no server responds with the new password; run this on a host that reaches their Raft ports'
-    replace_password "$1/pg-witness.json"
+    replace_password
     # After an interruption, the appliance can have the new password on trial, and would roll it back.
     if accepts "$own" "$old"; then current=$old; else current=$new; fi
     printf '%s\n' "$current" | pg-witness appliance configure --cluster "$scope" --password-file /dev/stdin "$1"

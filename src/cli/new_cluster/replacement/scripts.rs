@@ -32,7 +32,7 @@ impl Replacement {
             old = old.raft_address(),
             new = new.raft_address(),
             new_ip = script::ip_word(&new.address),
-            old_field = old.address.hba_field().replace('.', "\\."),
+            old_field = old.address.hba_field(),
             new_field = new.address.hba_field(),
             is_name = new.address.is_name(),
             is_server = self.is_of_server(),
@@ -50,10 +50,9 @@ impl Replacement {
              {}\n\
              # The two servers, the witness, and the passwords.\n\
              first={first} second={second} third={third}\n\
-             old={} old_in_json={} new={new}\n\n{}",
+             old={} new={new}\n\n{}",
             self.functions(),
             shell_word(&self.survivor.raft_password()),
-            shell_word(&self.survivor.secrets.raft),
             include_str!("password.sh"),
         )
     }

@@ -19,11 +19,14 @@ use crate::cli::new_cluster::existing::inspect::{self, read};
 use crate::cli::new_cluster::existing::{ExistingServer, references};
 use crate::cli::new_cluster::host::NewHost;
 use crate::cli::new_cluster::secrets::ClusterSecrets;
-use crate::cli::new_cluster::tls::{OwnCertificate, PATRONI_DIRECTORY};
+use crate::cli::new_cluster::tls::OwnCertificate;
 use crate::config::{
     self, ClusterConfig, ConfigSource, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Env, PatroniAccess,
     PatroniFile, PatroniServer, shown,
 };
+use crate::host::Document;
+use crate::host::paths::MEMORY_FILE;
+use crate::host::paths::PATRONI_DIRECTORY;
 use crate::net::Endpoint;
 use crate::reactor;
 use crate::util::json;
@@ -78,8 +81,9 @@ fn survivor(member: &ClusterConfig, patroni: &PatroniAccess) -> Result<Survivor,
     let [one, other] = member.partner_addrs.as_slice() else {
         return Err(unsupported("partner_addrs does not list two hosts"));
     };
-    let patroni_yml = read(DEFAULT_PATRONI_FILE)?;
-    if !patroni_yml.contains(&format!("/{}.pgpass", server.scope)) {
+    let patroni_yml = Document::read(DEFAULT_PATRONI_FILE)?;
+    let pgpass = patroni_yml.text("postgresql.pgpass").unwrap_or_default();
+    if !pgpass.ends_with(&format!("/{}.pgpass", server.scope)) {
         return Err(unsupported("new-cluster has not written Patroni's file"));
     }
     let password = member
@@ -104,8 +108,8 @@ fn survivor(member: &ClusterConfig, patroni: &PatroniAccess) -> Result<Survivor,
         os: inspect::system()?,
         has_pinned_patroni: Path::new("/opt/patroni/bin/patroni").exists(),
         postgresql_port: patroni.port,
-        patroni_yml: patroni_yml.into(),
-        witness_json: read(DEFAULT_FILE)?.into(),
+        patroni_yml,
+        witness_json: Document::read(DEFAULT_FILE)?,
         secrets: ClusterSecrets {
             raft: password.to_owned().into(),
             status_token: token.map_or_else(crate::cli::password::generate, Into::into),
@@ -184,9 +188,6 @@ async fn open_port(plan: &Replacement, members: &MembersReply) -> Option<u16> {
     None
 }
 
-/// The settings that a server's script derives from its host's memory.
-const MEMORY_FILE: &str = "/etc/patroni/memory.conf";
-
 /// Inspects the primary as `--existing` does.
 fn database(plan: &Replacement, patroni: &PatroniAccess) -> Result<ExistingServer, String> {
     let (socket, port) = (
@@ -214,13 +215,14 @@ fn database(plan: &Replacement, patroni: &PatroniAccess) -> Result<ExistingServe
     server.outside_configuration.remove(MEMORY_FILE);
     let is_installed = |path: &str| survivor.is_installed_by_script(path);
     server.required_paths.retain(|it, _| !is_installed(it));
-    let lines = survivor
-        .patroni_yml
+    let mut patroni_yml = survivor.patroni_yml.clone();
+    // Patroni writes this file itself.
+    let _ = patroni_yml.remove("postgresql.pgpass");
+    let lines = patroni_yml
+        .as_str()
         .lines()
-        .chain(survivor.witness_json.lines());
-    let named = lines
-        .filter(|it| !it.contains("pgpass:"))
-        .flat_map(references::absolute_paths);
+        .chain(survivor.witness_json.as_str().lines());
+    let named = lines.flat_map(references::absolute_paths);
     let files = named.filter(|it| {
         Path::new(it).is_file() && !is_installed(it) && !it.starts_with(&server.config_dir)
     });

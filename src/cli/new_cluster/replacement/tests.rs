@@ -6,6 +6,10 @@ use crate::cli::new_cluster::script::snapshots::assert_snapshots;
 use crate::cli::new_cluster::tests::{ORDERS, assert_valid_shell, ordered};
 use crate::cli::parse::parsed;
 
+fn parse(text: &str) -> Document {
+    Document::parse("file", text).unwrap()
+}
+
 /// Returns the first server of a new cluster, as the primary.
 fn survivor(words: &str) -> Survivor {
     let (cluster, secrets) = (ordered(words).unwrap(), ClusterSecrets::default());
@@ -18,8 +22,8 @@ fn survivor(words: &str) -> Survivor {
         has_pinned_patroni: !cluster.has_packaged_patroni(),
         postgresql_port: 5432,
         dynamic: patroni_yml.clone(),
-        patroni_yml: patroni_yml.into(),
-        witness_json: files::pg_witness(&cluster, &host, &secrets).into(),
+        patroni_yml: parse(&patroni_yml),
+        witness_json: parse(&files::pg_witness(&cluster, &host, &secrets)),
         secrets,
         ca: None,
         shared_keys: Vec::from_iter(
@@ -87,18 +91,18 @@ fn new_host_gets_the_files_of_new_cluster_but_can_create_nothing() {
         let (host, _) = new.split_once('=').unwrap();
         let both = |name| [&files, &fresh].map(|it| text(it, &format!("{host}/{name}")));
         let [json, expected] = both("pg-witness.json");
-        let (before, after) = json.split_once("\"bootstrap\": \"join\",\n      ").unwrap();
-        assert_eq!([before, after].concat(), expected);
+        assert_eq!(
+            json.replace(",\n      \"bootstrap\": \"join\"", ""),
+            expected
+        );
+        assert_ne!(json, expected);
         let [yml, expected] = both("patroni.yml");
         if host != WITNESS {
-            let (before, after) = yml.split_once(patroni::NO_BOOTSTRAP).unwrap();
-            assert!(
-                expected.starts_with(&format!("{before}bootstrap:")),
-                "{yml}"
-            );
-            assert!(
-                expected.ends_with(after) && after.starts_with("postgresql:"),
-                "{yml}"
+            let (before, _) = expected.split_once("bootstrap:").unwrap();
+            let (_, after) = expected.split_once("\n\npostgresql:").unwrap();
+            assert_eq!(
+                yml,
+                format!("{}{before}\npostgresql:{after}", patroni::NO_BOOTSTRAP)
             );
         }
         assert_eq!(text(&files, UPDATE_SCRIPT).is_empty(), old == new);
@@ -110,7 +114,7 @@ fn new_host_gets_the_files_of_new_cluster_but_can_create_nothing() {
 #[test]
 fn edits_of_the_operator_are_kept_however_the_file_was_saved() {
     let mut edited = survivor(ORDERS);
-    let yml = edited.patroni_yml.replacen(
+    let yml = edited.patroni_yml.as_str().replacen(
         "\"localhost,10.0.1.1:5432\"",
         "localhost, 10.9.9.9,10.0.1.1:5433 # a: 1",
         1,
@@ -119,14 +123,12 @@ fn edits_of_the_operator_are_kept_however_the_file_was_saved() {
         "    unix_socket_d",
         "    synchronized_standby_slots: pg2\n    unix_socket_d",
     );
-    edited.patroni_yml = format!("{yml}tags:\n  name: a")
-        .replace('\n', "\r\n")
-        .into();
+    edited.patroni_yml = parse(&format!("{yml}tags:\n  name: a").replace('\n', "\r\n"));
     let files = replace(edited, "pg2").unwrap();
     for part in [
-        "listen: \"localhost,10.0.2.1:5433\"\n",
-        "standby_slots: \"pg1\"\n",
-        "tags:\n  name: a\n",
+        "listen: localhost,10.0.2.1:5433 # a: 1\r\n",
+        "standby_slots: pg1\r\n",
+        "tags:\r\n  name: a",
     ] {
         assert!(text(&files, "pg2/patroni.yml").contains(part), "{part}");
     }
@@ -160,9 +162,7 @@ fn unsuitable_cluster_is_refused() {
     assert_eq!(refusal("witness", |it| it.primary = Some("pg2".into())), "");
     assert!(refusal("pg2", |it| it.dynamic.clear()).contains("help replacing-a-server-by-hand"));
     assert!(
-        refusal("pg2", |it| *it.patroni_yml =
-            "{name: pg1, bootstrap: {}}".into())
-        .contains("a line of its own")
+        refusal("pg2", |it| it.patroni_yml = parse("{name: pg1}")).contains("lacks restapi.listen")
     );
 }
 

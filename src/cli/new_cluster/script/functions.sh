@@ -117,23 +117,40 @@ find_package() {
     [ -x /usr/bin/pg-witness ] || refuse "the package is missing; copy it to $(dirname "$PWD")/${1#../}"
 }
 
-has_password_in() { grep -o '"password" *: *"[^"]*"' pg-witness.json | grep -o '"[^"]*"$' | grep -qsFf - "$1"; }
+# document ACTION FILE ARGUMENT...: reads or changes a configuration file. On a container's host, the container's binary does that.
+document() (
+    if find_engine; then binary=/proc/$($engine inspect -f '{{.State.Pid}}' pg-witness)/exe; else binary=pg-witness; fi
+    exec "$binary" config "$@"
+)
 
-# self_addrs FILE
-self_addrs() { grep -so '"self_addr" *: *"[^"]*"' "$1" | cut -d '"' -f 4; }
+require_editor() {
+    echo '{}' | document get /dev/stdin >/dev/null 2>&1 ||
+        refuse 'pg-witness on this host is older than this script; upgrade it first. See pg-witness help upgrading'
+}
 
-# Succeeds if an earlier run has installed this cluster's configuration.
-is_installed() { has_password_in /etc/pg-witness/config; }
+# cluster_values KEY FILE...: prints the KEY of each cluster. An unusable file has none.
+cluster_values() {
+    cluster_key=$1
+    shift
+    for file; do
+        [ ! -e "$file" ] || document get --if-exists "$file" "clusters.*.$cluster_key" "$cluster_key" 2>/dev/null || true
+    done
+}
+
+passwords() { document get --if-exists "$1" password probe.password 'clusters.*.password' 'clusters.*.etcd3.password' 2>/dev/null; }
+
+# Other accounts can see a command's arguments, so the passwords pass through pipes.
+has_password_in() { [ -e "$1" ] && passwords pg-witness.json | { passwords "$1" | grep -qxFf /dev/fd/3; } 3<&0; }
+
+# Succeeds if an earlier run has installed this cluster's configuration. That run can have failed before any binary ran.
+is_installed() { cmp -s pg-witness.json /etc/pg-witness/config || has_password_in /etc/pg-witness/config; }
 
 # require_own_files ADVICE: a copy of another installed host has the same passwords.
 require_own_files() {
-    installed=$(self_addrs /etc/pg-witness/config)
-    ! is_installed || printf '%s\n' "$installed" | grep -qxF "$(self_addrs pg-witness.json)" ||
+    is_installed && installed=$(cluster_values self_addr /etc/pg-witness/config) && [ -n "$installed" ] || return 0
+    printf '%s\n' "$installed" | grep -qxF "$(cluster_values self_addr pg-witness.json)" ||
         refuse "this host was installed as $installed, or is a copy of that host, and would use its name and its vote. $1"
 }
-
-# files_with PATTERN: prints the configuration files of pg-witness that match.
-files_with() { grep -slE "$1" /etc/pg-witness/config /etc/pg-witness/conf.d/*.json || true; }
 
 find_engine() {
     for engine in docker podman; do
@@ -246,169 +263,16 @@ unpack() {
     rm -r unpacked
 }
 
-# copy_wrapper TOOL: prints the wrapper of pg_basebackup or pg_rewind. Patroni's other connections and the standby's
-# must keep their short timeouts, so neither the kernel's settings nor a variable in Patroni's unit would do.
-copy_wrapper() {
-    cat <<EOF
-#!/bin/sh
-case \$0 in
-    *$wrappers/$1) bin=\${0%$wrappers/$1} ;;
-    *) eval "\$(pg-witness env)" && bin=\$PGBIN/ ;;
-esac
+# The manual of version 0.10.0 calls these functions.
+wrap_base_backup() { pg-witness prepare patroni.yml wrappers bin-name; }
+wrap_postgres() { pg-witness prepare "$1" wrappers bin-name guard; }
+shorten_keepalive() { pg-witness prepare patroni.yml kernel; }
+solicit_neighbors_sooner() { shorten_keepalive; }
 
-$("before_$1")
-
-# These settings let $1 survive a network outage. See pg-witness help dead-connections.
-export PGOPTIONS="\$PGOPTIONS -c wal_sender_timeout=7min -c tcp_keepalives_interval=10 -c tcp_keepalives_count=42 -c tcp_user_timeout=0"
-PGSERVICEFILE=/etc/patroni/$1 PGSERVICE=copy exec "\${bin}$1" "\$@"
-
-# libpq has no variables for these settings, and reads them from here. A rebooted source answers the next probe with a reset.
-[copy]
-keepalives_idle=10
-keepalives_interval=10
-keepalives_count=42
-EOF
-    [ "$1" != pg_basebackup ] || printf '%s\n' '' '[slot]' replication=true
-}
-
-before_pg_basebackup() {
-    cat <<'EOF'
-# If the source has no free replication slot, its wal_keep_size must protect the WAL of the copy.
-source=''
-for option; do
-    case $option in
-        --dbname=*) source=${option#*=} ;;
-        --slot* | --no-slot | -S*) source='' && break ;;
-    esac
-done
-[ -z "$source" ] || PGSERVICEFILE=/etc/patroni/pg_basebackup PGSERVICE=slot "${bin}psql" -Xqw -v ON_ERROR_STOP=1 -d "$source" \
-    -c "CREATE_REPLICATION_SLOT pgwitness_trial_$$ TEMPORARY PHYSICAL" -c "DROP_REPLICATION_SLOT pgwitness_trial_$$" >/dev/null ||
-    set -- "$@" --no-slot
-EOF
-}
-
-before_pg_rewind() {
-    cat <<'EOF'
-# Prints the reason why the data directory $1 must not be rewound now, if there is one.
-obstacle() {
-    [ -d "$1/pg_wal/archive_status" ] || echo 'this host lacks the files of pg_wal'
-    [ ! -x /etc/patroni/postgres ] || /etc/patroni/postgres --trial -D "$1" </dev/null |
-        sed 's/.*/this host lacks the files of &; see pg-witness help a-missing-tablespace/'
-    reason=$(pg-witness check-hold 2>&1)
-    # Without pg-witness, or with a version that lacks the command, no server is held.
-    case $? in 0 | 2 | 127) ;; *) echo "${reason:-pg-witness check-hold has failed}" ;; esac
-}
-
-# Patroni can delete the data directory after a failed rewind, so this script waits instead, and reports success if
-# Patroni ends that wait. Patroni shows the output only afterwards, so the reason goes to the journal.
-trap 'exit 0' HUP INT TERM
-previous='' logged=''
-for option; do
-    until [ "$previous" != -D ] || { reasons=$(obstacle "$option") && [ -z "$reasons" ]; }; do
-        [ "$reasons" = "$logged" ] || logger -t patroni -- "ERROR: the rewind waits: $reasons" 2>/dev/null
-        logged=$reasons
-        sleep 2
-    done
-    previous=$option
-done
-EOF
-}
-
-install_copy_wrapper() { copy_wrapper "$1" | create "/etc/patroni/$1" install -m 755 /dev/stdin; }
-
-# A rewind copies from the primary too.
-wrap_base_backup() {
-    for tool in pg_basebackup pg_rewind; do
-        install_copy_wrapper $tool
-        name_wrapper $tool patroni.yml
-    done
-}
-
-# Only Patroni's own Python is certain to read YAML. sudo can remove /usr/local/bin from the PATH.
-python() { $(sed -n '1s/^#!//p' "$(command -v patroni || echo /opt/patroni/bin/patroni)") -X utf8 -c "$@"; }
-
-# Patroni appends a wrapper's path to bin_dir, and the wrapper finds the real binary by removing it again. A start of PostgreSQL
-# therefore needs neither pg-witness nor a valid configuration file, and follows a change of bin_dir.
-wrappers=../../../../../../../../../../etc/patroni
-
-# The settings for this host's memory. A rewind or a new copy would replace a file in the data directory.
-# shellcheck disable=SC2034 # sizing.sh uses it.
-memory_file=/etc/patroni/memory.conf
-
-# wrap_postgres FILE: lets the Patroni with that FILE start PostgreSQL through the wrapper, and with the commit guard.
-wrap_postgres() {
-    install_postgres_wrapper "$1"
-    name_wrapper postgres "$1"
-    pg-witness install-commit-guard "$1"
-}
-
-install_postgres_wrapper() {
-    mkdir -p /etc/patroni
-    pg-witness wrap-postgres "$1"
-    PATH=$PATH:/usr/sbin command -v ip >/dev/null ||
-        echo 'Note: until you install the command ip, PostgreSQL can start without its address, and stay unreachable.'
-}
-
-# name_wrapper TOOL FILE: inserts the key into the text, which keeps its comments and layout. An existing key is kept.
-name_wrapper() {
-    python '
-import sys, yaml
-tool, file, wrapper = sys.argv[1:]
-text = open(file, newline="").read()
-def child(mapping, name):
-    return next((value for key, value in mapping.value if key.value == name), None)
-section = child(yaml.compose(text), "postgresql")
-names = child(section, "bin_name")
-if names and (not names.value or child(names, tool)):
-    sys.exit()
-mapping, entry = (names, f"{tool}: {wrapper}") if names else (section, f"bin_name: {{{tool}: {wrapper}}}")
-first = mapping.value[0][0].start_mark
-separator = ", " if mapping.flow_style else ("\r\n" if "\r\n" in text else "\n") + " " * first.column
-open(file, "w", newline="").write(text[:first.index] + entry + separator + text[first.index:])' "$1" "$2" "$wrappers/$1"
-}
-
-# tune_kernel FILE TOPIC [SETTING DEFAULT VALUE]...: applies each VALUE, and saves it in FILE, unless the operator has
-# chosen one. A * in SETTING stands for every interface. Files with later names take precedence at a boot.
-tune_kernel() {
-    sysctl_file=/etc/sysctl.d/$1 topic=$2 settings=
-    [ ! -e "$sysctl_file" ] || return 0
-    shift 2
-    while [ $# != 0 ]; do
-        paths=/proc/sys/$(echo "$1" | tr . /)
-        # shellcheck disable=SC2086 # The shell expands the pattern.
-        if grep -qsvxF -e "$2" -e "$3" $paths ||
-            grep -qsE "^\s*-?$1\s*=" /etc/sysctl.conf /etc/sysctl.d/*.conf /usr/lib/sysctl.d/*.conf; then
-            echo "Kept: your value of $1."
-        elif echo "$3" | tee $paths >/dev/null 2>&1; then
-            settings="$settings $1=$3"
-        else
-            echo "Note: cannot set $1 to $3 on this host; see pg-witness help $topic."
-        fi
-        shift 3
-    done
-    # shellcheck disable=SC2086 # Each word becomes a line.
-    [ -z "$settings" ] || write "$sysctl_file" "# See pg-witness help $topic." $settings
-}
-
-# A host that regains its link stays mute until its next ARP request. These settings send five a second instead of one,
-# and still give up after 3 s. The kernel must forget its neighbors when the link fails: only then does it queue the
-# packets, and keep TCP from doubling the time between its retransmissions.
-solicit_neighbors_sooner() {
-    set --
-    for neighbors in 'net.ipv4.neigh.*' 'net.ipv6.neigh.*'; do
-        set -- "$@" "$neighbors.mcast_solicit" 3 15 "$neighbors.ucast_solicit" 3 15 "$neighbors.retrans_time_ms" 1000 200
-    done
-    tune_kernel 10-patroni-neighbors.conf a-link-that-flaps "$@"
-}
-
-# wal_room_mb DIRECTORY: prints the size to which the WAL in DIRECTORY can grow, with a quarter of the free space to spare.
-wal_room_mb() { echo $(($(du -sm "$1/" | cut -f 1) + $(df -Pm "$1/" | awk 'NR == 2 {print $4}') * 3 / 4)); }
-
-# Ends a connection to a host that has lost power after a minute instead of two hours. Patroni has no timeout of its own
-# for that.
-shorten_keepalive() {
-    tune_kernel 10-patroni-keepalive.conf dead-connections \
-        net.ipv4.tcp_keepalive_time 7200 30 net.ipv4.tcp_keepalive_intvl 75 10 net.ipv4.tcp_keepalive_probes 9 3
+# The cluster's limits are known only once the database exists.
+check_disk() {
+    { await 1 pg-witness dcs get initialize && pg-witness prepare /etc/patroni/config.yml disk; } ||
+        echo 'Note: if the disks of the servers differ in size, run this script again on the smaller one when the cluster runs.'
 }
 
 apt_exclusion=/etc/apt/apt.conf.d/52patroni

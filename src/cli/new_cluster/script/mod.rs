@@ -25,8 +25,10 @@ pub(super) const FUNCTIONS: &str = include_str!("functions.sh");
 /// The further functions for the server that has the database.
 pub(super) const TAKEOVER: &str = include_str!("takeover.sh");
 
-/// The further functions for a witness that already serves other clusters.
+/// The functions with which an operator sizes a server of another system.
 pub(super) const SIZING: &str = include_str!("sizing.sh");
+
+/// The further functions for a witness that already serves other clusters.
 pub(super) const SITE: &str = include_str!("site.sh");
 
 /// The argument with which the second server's script does everything except start Patroni.

@@ -29,6 +29,7 @@ pub(super) fn for_server(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         Family::Debian | Family::Ubuntu => with_apt(cluster, host),
         Family::Rhel => with_dnf(cluster, host),
     };
+    commands.push("require_editor".into());
     if cluster.has_packaged_patroni() {
         commands.push(
             "create /etc/systemd/system/patroni.service.d/pg-witness.conf install -m 644 patroni-unit.conf".into(),

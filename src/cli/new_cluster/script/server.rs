@@ -4,15 +4,11 @@ use super::{
     CERTIFICATES, Step, after_a_mistake, check_first_run, configure, existing, ip_word, packages,
 };
 use crate::cli::new_cluster::args::NewCluster;
-use crate::cli::new_cluster::existing::ExistingServer;
 use crate::cli::new_cluster::host::NewHost;
 use crate::cli::new_cluster::ports::{ETCD3_PORT, REST_API_PORT};
-use crate::cli::new_cluster::tls::PATRONI_DIRECTORY;
 use crate::config::DEFAULT_PATRONI_FILE;
+use crate::host::paths::PATRONI_DIRECTORY;
 use crate::util::text::shell_word;
-
-/// The `max_wal_size` of a small disk. The slot for `pg_rewind` must be able to keep that much.
-const SLOT_LIMIT_MB_MIN: i64 = 1024;
 
 pub(super) fn steps(cluster: &NewCluster, host: &NewHost) -> Vec<Step> {
     let ports = [cluster.postgresql_port(), REST_API_PORT];
@@ -111,38 +107,8 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         keys.iter()
             .map(|it| format!("add postgres {it} {PATRONI_DIRECTORY}/{it}")),
     );
-    let existing = cluster.existing.as_deref();
-    if existing.is_none_or(|it| it.slot_limit_mb().is_none()) {
-        let directory = existing.map_or(cluster.os.postgres_home(), ExistingServer::wal_disk);
-        let least = existing.map_or(SLOT_LIMIT_MB_MIN, |it| it.number("max_wal_size"));
-        // The slot of an absent standby retains WAL up to this limit.
-        let wal = existing.filter(|_| cluster.has_database(host));
-        let (variable, cap) = wal.map_or((String::new(), ""), |it| {
-            let wal = shell_word(&format!("{}/pg_wal", it.data_dir));
-            (
-                format!("-v room=\"$(wal_room_mb {wal})\" "),
-                "if (room < mb) mb = room; ",
-            )
-        });
-        commands.extend([
-            format!(
-                "quarter_of_disk=$(df -Pm {} | awk {variable}'NR == 2 {{mb = int($2 / 4); {cap}print (mb < {least} ? {least} : mb)}}')",
-                shell_word(directory)
-            ),
-            "sed -i \"s/\\(max_slot_wal_keep_size:\\).*/\\1 ${quarter_of_disk:?}MB/\" patroni.yml"
-                .into(),
-        ]);
-    }
     let is_sized = cluster.is_sized();
-    let home = cluster.os.postgres_home();
-    if is_sized {
-        commands.extend([". ./sizing.sh".into(), "size_memory".into()]);
-    }
-    if existing.is_none() {
-        commands.push(format!(
-            "[ -e {DEFAULT_PATRONI_FILE} ] || size_cluster patroni.yml {home}"
-        ));
-    }
+    commands.extend(is_sized.then(|| "pg-witness prepare patroni.yml memory".into()));
     let goal = if cluster.has_database(host) {
         "takeover"
     } else {
@@ -150,10 +116,7 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     };
     commands.extend([
         "exclude_from_automatic_updates".into(),
-        "wrap_base_backup".into(),
-        "wrap_postgres patroni.yml".into(),
-        "shorten_keepalive".into(),
-        "solicit_neighbors_sooner".into(),
+        "pg-witness prepare patroni.yml".into(),
         "configure_patronictl".into(),
         "systemctl enable patroni".into(),
         "# From the next command on, a reboot starts Patroni, and no longer PostgreSQL's own unit."
@@ -165,6 +128,6 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     if cluster.moved().is_none() {
         commands.push(format!("await_{goal} {}", host.name));
     }
-    commands.extend(is_sized.then(|| format!("check_disk {home}")));
+    commands.extend(is_sized.then(|| "check_disk".into()));
     commands
 }

@@ -2,45 +2,35 @@
 # The functions with which a witness's install.sh adds its cluster to a witness that already serves others. They change
 # no shared setting, install no software, and restart nothing.
 
-# Succeeds if this host has a configuration that this script did not install as the main file.
-has_other_configuration() { ! is_installed && [ -n "$(files_with .)" ]; }
+# Prints the first configuration file of pg-witness that is not empty.
+first_file() { grep -sl . /etc/pg-witness/config /etc/pg-witness/conf.d/*.json | head -n 1; }
 
-# Prints the element of clusters in pg-witness.json, which the operator may have edited or formatted differently.
-print_cluster() {
-    LC_ALL=C awk '{
-        sub(/^    /, "")
-        for (at = 1; at <= length($0); at++) {
-            c = substr($0, at, 1)
-            if (!is_quoted && c ~ /[[{]/ && ++depth == 3 && key == "clusters") is_inside = 1
-            if (is_inside) printf "%s", c
-            if (is_escaped) is_escaped = 0
-            else if (c == "\\") is_escaped = 1
-            else if (c == "\"") { is_quoted = !is_quoted; if (is_quoted && depth == 1) key = "" }
-            else if (is_quoted) { if (depth == 1) key = key c }
-            else if (c ~ /[]}]/ && --depth == 2 && is_inside) { print ""; exit }
-        }
-        if (is_inside) print ""
-    }' pg-witness.json
-}
+# Succeeds if this host has a configuration that this script did not install as the main file.
+has_other_configuration() { ! is_installed && [ -n "$(first_file)" ]; }
+
+# Prints the element of clusters in pg-witness.json, which the operator may have edited.
+print_cluster() { document get pg-witness.json clusters.0; }
 
 # is_installed_in FILE NAME: a successor has the old host's password, so only the whole text shows an earlier run.
 is_installed_in() {
     if [ -e "$2.replaced" ]; then print_cluster | cmp -s - "$1"; else has_password_in "$1"; fi
 }
 
-print_shared_setting() { grep -so "\"$1\": *\"[^\"]*\"" /etc/pg-witness/config | head -n 1 | cut -d '"' -f 4; }
-
-# A skipped file keeps its port, although nothing listens there.
-is_port_taken() { is_listening "$1" || [ -n "$(files_with "\"(self|bind)_addr\": *\"[^\"]*:$1\"")" ]; }
+print_shared_setting() { document get --if-exists /etc/pg-witness/config "$1" 2>/dev/null || true; }
 
 # check_site NAME PORT ADVICE
 check_site() {
-    for file in "/etc/pg-witness/conf.d/$1.json" $(files_with "\"name\": *\"$1\""); do
-        [ ! -e "$file" ] || refuse "$file exists, and has a cluster named $1. Generate this one with another name," \
-            "or remove that one; see pg-witness help removing-a-site. $3"
+    taken_ports=
+    for other in "/etc/pg-witness/conf.d/$1.json" /etc/pg-witness/config /etc/pg-witness/conf.d/*.json; do
+        [ -e "$other" ] || continue
+        [ "${other##*/}" != "$1.json" ] && ! cluster_values name "$other" | grep -qxF "$1" ||
+            refuse "$other exists, and has a cluster named $1. Generate this one with another name," \
+                "or remove that one; see pg-witness help removing-a-site. $3"
+        # A skipped file keeps its port, although nothing listens there.
+        taken_ports="$taken_ports $(cluster_values self_addr "$other") $(cluster_values bind_addr "$other")"
     done
     free_port=$2
-    while is_port_taken "$free_port"; do free_port=$((free_port + 1)); done
+    while is_listening "$free_port" || echo "$taken_ports" | grep -qE ":$free_port( |$)"; do free_port=$((free_port + 1)); done
     [ "$free_port" = "$2" ] ||
         refuse "port $2 is taken on this host. Generate the files again with a free one, as in witness=ADDRESS:$free_port. $3"
     state=$(print_shared_setting data_dir)
@@ -51,7 +41,7 @@ check_site() {
 
 # report_shared_tls HAS_TLS
 report_shared_tls() {
-    ca_file=$(print_shared_setting sslrootcert)
+    ca_file=$(print_shared_setting probe.sslrootcert)
     if [ -z "$ca_file" ]; then
         "$1" || return 0
         difference='has --tls, but the witness verifies no certificates'
@@ -67,10 +57,11 @@ report_shared_tls() {
 # add_site NAME PORT ADVICE: makes the running witness serve the cluster, or leaves its configuration as it was.
 add_site() {
     require_absent "A database server cannot be the witness of a further cluster. $3" /etc/patroni/config.yml
-    ! grep -qs '^raft:' /etc/pg-witness/config ||
-        refuse '/etc/pg-witness/config is YAML, which describes only one cluster. Convert it to JSON; see pg-witness help configuration'
     find_service
-    is_running || refuse "$(files_with . | head -n 1) exists, but the witness does not run. To add this cluster, start it first. $3"
+    is_running || refuse "$(first_file) exists, but the witness does not run. To add this cluster, start it first. $3"
+    require_editor
+    [ -z "$(print_shared_setting raft)" ] ||
+        refuse '/etc/pg-witness/config is YAML, which describes only one cluster. Convert it to JSON; see pg-witness help configuration'
     site=/etc/pg-witness/conf.d/$1.json
     is_new=false
     if ! is_installed_in "$site" "$1"; then

@@ -1,20 +1,16 @@
 use std::fs;
 
 use super::snapshots::assert_snapshots;
-use super::{FUNCTIONS, SITE, TAKEOVER, text};
-use crate::cli::new_cluster::existing::tests::inspected;
+use super::{FUNCTIONS, TAKEOVER, text};
 use crate::cli::new_cluster::tests::{ORDERS, ordered};
-use crate::cli::new_cluster::{ClusterSecrets, NewCluster, files, patroni, write};
+use crate::cli::new_cluster::{ClusterSecrets, files, patroni};
 use crate::patroni::settings::catch_up;
 
 /// Runs the lines of the first server's script that contain `word`, after `prelude`, and returns
 /// their output.
 fn run_script(words: &str, word: &str, prelude: &str) -> String {
-    run_script_of(&ordered(words).unwrap(), word, prelude)
-}
-
-fn run_script_of(cluster: &NewCluster, word: &str, prelude: &str) -> String {
-    let text = text(cluster, &cluster.servers[0]);
+    let cluster = ordered(words).unwrap();
+    let text = text(&cluster, &cluster.servers[0]);
     let commands = Vec::from_iter(text.lines().filter(|it| it.contains(word))).join("\n");
     let mut shell = std::process::Command::new("sh");
     let output = shell
@@ -23,42 +19,6 @@ fn run_script_of(cluster: &NewCluster, word: &str, prelude: &str) -> String {
     let output = output.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
-}
-
-#[test]
-fn script_limits_slots_to_a_quarter_of_the_disk() {
-    let here = tempfile::tempdir().unwrap();
-    write(&ordered(ORDERS).unwrap(), &here.path().join("orders")).unwrap();
-    let file = here.path().join("orders/pg1/patroni.yml");
-    let prelude = format!(
-        r#"df() {{ printf 'Filesystem 1048576-blocks\n/dev/sda1 100001 9 99992 1%% /\n'; }}
-        sed() {{ command sed "$2" '{}'; }}"#,
-        file.display()
-    );
-    let before = fs::read_to_string(&file).unwrap();
-    let after = run_script(ORDERS, "quarter_of_disk", &prelude);
-    assert_ne!(after, before);
-    assert_eq!(after, before.replace("size: 4GB\n", "size: 25000MB\n"));
-}
-
-#[test]
-fn slots_of_a_converted_server_fit_into_its_free_space() {
-    let mut cluster = ordered(ORDERS).unwrap();
-    cluster.existing = Some(inspected("setting|max_wal_size|1024").unwrap().into());
-    for (free_mb, wal_mb, limit_mb) in [
-        (60_000, 1000, 25_000),
-        (20_000, 1000, 16_000),
-        (4000, 20_000, 23_000),
-        (1000, 16, 1024),
-    ] {
-        let prelude = format!(
-            r#"df() {{ printf 'Filesystem\n/dev/sda1 100000 9 {free_mb}\n'; }}
-            du() {{ printf '{wal_mb}\tpg_wal\n'; }}
-            sed() {{ echo "$quarter_of_disk"; }}"#
-        );
-        let limit = run_script_of(&cluster, "quarter_of_disk", &prelude);
-        assert_eq!(limit, format!("{limit_mb}\n"));
-    }
 }
 
 #[test]
@@ -218,28 +178,5 @@ fn catch_up_script_has_the_revision_of_new_cluster() {
     let (section, revision) = (catch_up::SECTION, catch_up::REVISION);
     assert!(generated.contains(&format!("{section}: {{generated: {revision}}}")));
     assert!(script.contains(&format!("\nrevision={revision}\n")));
-    assert!(script.contains(&format!("\"{section}: {{")));
-    for key in ["thread_pool_size", "request_queue_size"] {
-        let line = generated.lines().find(|it| it.contains(key)).unwrap();
-        assert!(script.contains(&line.trim().replace(": ", "=")), "{line}");
-    }
-}
-
-#[test]
-fn added_site_reports_tls_that_differs_from_the_shared_settings() {
-    let here = tempfile::tempdir().unwrap();
-    let prelude = format!(
-        r#"cd '{}'; mkdir pg-witness; {}
-        report() {{ report_shared_tls "$1" | cut -d ' ' -f 4-6 | grep . || echo same; }}
-        echo '{{}}' > pg-witness/config; report false; report true
-        echo '{{"sslrootcert": "shared.crt"}}' > pg-witness/config; report false
-        echo first > shared.crt; echo second > ca.crt; report true
-        cat ca.crt >> shared.crt; report true"#,
-        here.path().display(),
-        SITE.replace("/etc/", "./")
-    );
-    assert_eq!(
-        run_script(ORDERS, "no line", &prelude),
-        "same\nhas --tls, but\nlacks --tls, but\nhas a CA\nsame\n"
-    );
+    assert!(script.contains(&format!("\"{section}.")));
 }

@@ -22,6 +22,7 @@ use crate::config::error::{ConfigError, Place};
 use crate::util::limits::{CONFIG_COPIED_MAX, CONFIG_DEPTH_MAX, CONFIG_VALUES_MAX};
 
 mod cursor;
+pub mod outline;
 mod parser;
 mod strings;
 
@@ -40,7 +41,7 @@ pub fn parse_with_keys<'a>(
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     check_characters(text, place)?;
     let mut tree = Tree::default();
-    parser::parse(text, &mut |event, properties, rest| {
+    parser::parse(text, &mut |event, properties, [_, rest]| {
         let is_key = matches!(event, YamlEvent::Scalar { .. }) && tree.key_is_next();
         tree.take(event, properties)?;
         if is_key && let Some(path) = tree.path() {

@@ -36,10 +36,10 @@ pub enum YamlEvent<'a> {
     End,
 }
 
-/// Receives each event with its node's properties and the text that follows. Returns a reason to
-/// refuse the document.
+/// Receives each event with its node's properties, the text from the node's start on, and the text that
+/// follows the event. Returns a reason to refuse the document.
 pub type YamlReceiver<'a, 'r> =
-    &'r mut dyn FnMut(YamlEvent<'a>, YamlProperties<'a>, &'a str) -> Result<(), String>;
+    &'r mut dyn FnMut(YamlEvent<'a>, YamlProperties<'a>, [&'a str; 2]) -> Result<(), String>;
 
 /// The token that precedes a node outside of brackets.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -444,7 +444,8 @@ impl<'a> Parser<'a, '_> {
         event: YamlEvent<'a>,
         properties: YamlProperties<'a>,
     ) -> Result<(), YamlError> {
-        (self.receiver)(event, properties, self.cursor.rest).map_err(|reason| start.refuse(reason))
+        let texts = [start.rest, self.cursor.rest];
+        (self.receiver)(event, properties, texts).map_err(|reason| start.refuse(reason))
     }
 }
 

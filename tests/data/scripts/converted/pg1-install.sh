@@ -46,6 +46,7 @@ await_apt apt-get update
 apt_install "$package"
 apt_install --no-upgrade python3-venv python3-psycopg2 python3-psutil python3-yaml python3-etcd
 install_all_locales
+require_editor
 if ! /opt/patroni/bin/patroni --version >/dev/null 2>&1; then
     python3 -m venv --system-site-packages /opt/patroni
     /opt/patroni/bin/pip install 'patroni[etcd3]==4.1.6'
@@ -81,13 +82,8 @@ systemctl daemon-reload
 # Start Patroni.
 add postgres cluster.crt /etc/patroni/cluster.crt
 add postgres cluster.key /etc/patroni/cluster.key
-quarter_of_disk=$(df -Pm /var/lib/postgresql/15/main | awk -v room="$(wal_room_mb /var/lib/postgresql/15/main/pg_wal)" 'NR == 2 {mb = int($2 / 4); if (room < mb) mb = room; print (mb < 0 ? 0 : mb)}')
-sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
 exclude_from_automatic_updates
-wrap_base_backup
-wrap_postgres patroni.yml
-shorten_keepalive
-solicit_neighbors_sooner
+pg-witness prepare patroni.yml
 configure_patronictl
 systemctl enable patroni
 # From the next command on, a reboot starts Patroni, and no longer PostgreSQL's own unit.

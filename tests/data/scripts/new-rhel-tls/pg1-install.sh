@@ -34,6 +34,7 @@ dnf_install postgresql17-server postgresql17-contrib --setopt='*appstream*.exclu
 dnf_install python3 tar diffutils openssl
 dnf install -y "$package"
 [ -e /usr/lib/locale/locale-archive ] || dnf_install glibc-all-langpacks
+require_editor
 if ! /opt/patroni/bin/patroni --version >/dev/null 2>&1; then
     python3 -m venv /opt/patroni
     /opt/patroni/bin/pip install 'patroni[etcd3,psycopg3]==4.1.6'
@@ -59,23 +60,16 @@ add postgres cluster.key /etc/patroni/cluster.key
 add postgres ca.crt /etc/patroni/ca.crt
 add postgres server.crt /etc/patroni/server.crt
 add postgres server.key /etc/patroni/server.key
-quarter_of_disk=$(df -Pm /var/lib/pgsql | awk 'NR == 2 {mb = int($2 / 4); print (mb < 1024 ? 1024 : mb)}')
-sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
-. ./sizing.sh
-size_memory
-[ -e /etc/patroni/config.yml ] || size_cluster patroni.yml /var/lib/pgsql
+pg-witness prepare patroni.yml memory
 exclude_from_automatic_updates
-wrap_base_backup
-wrap_postgres patroni.yml
-shorten_keepalive
-solicit_neighbors_sooner
+pg-witness prepare patroni.yml
 configure_patronictl
 systemctl enable patroni
 # From the next command on, a reboot starts Patroni, and no longer PostgreSQL's own unit.
 add postgres patroni.yml /etc/patroni/config.yml
 systemctl enable --now patroni
 await_patroni pg1
-check_disk /var/lib/pgsql
+check_disk
 
 report_dns pg2.example.org witness.example.org
 

@@ -9,11 +9,20 @@ scope=orders
 # The functions for a host that is a member of the cluster $scope.
 find_service
 
+# has_member FILE ADDRESS: sets $config to FILE, and $cluster to the start of that member's keys, if FILE has the member.
+has_member() {
+    index=$(cluster_values self_addr "$1" | grep -nxF "$2") || return
+    config=$1 cluster=
+    ! document get "$1" clusters >/dev/null 2>&1 || cluster=clusters.$((${index%%:*} - 1)).
+}
+
 # find_own ADDRESS...: sets $own to the Raft address of this host, if it is one of these, and $config to the cluster's file.
 find_own() {
     [ "$(id -u)" = 0 ] || refuse 'run this script as root'
-    for config in "/etc/pg-witness/conf.d/$scope.json" /etc/pg-witness/config /etc/pg-witness/conf.d/*.json; do
-        for own; do ! grep -qs "\"self_addr\": *\"$own\"" "$config" || return 0; done
+    for candidate in "/etc/pg-witness/conf.d/$scope.json" /etc/pg-witness/config /etc/pg-witness/conf.d/*.json; do
+        [ -e "$candidate" ] || continue
+        require_editor
+        for own; do ! has_member "$candidate" "$own" || return 0; done
     done
     false
 }
@@ -21,11 +30,12 @@ find_own() {
 # Succeeds on a witness of several clusters. A restart of its process would need all of them to be healthy.
 is_shared() {
     [ ! -e /etc/patroni/config.yml ] &&
-        [ "$(grep -sho '"self_addr"' /etc/pg-witness/config /etc/pg-witness/conf.d/*.json | wc -l)" -gt 1 ]
+        [ "$(cluster_values self_addr /etc/pg-witness/config /etc/pg-witness/conf.d/*.json | wc -l)" -gt 1 ]
 }
 
 is_complete() {
-    witness status --json --cluster "$scope" | grep '"reachable":3,' | grep -q '"survives-one-more-loss":true'
+    [ "$(witness status --json --cluster "$scope" |
+        document get /dev/stdin status.clusters.0.raft.reachable status.clusters.0.raft.survives-one-more-loss | xargs)" = '3 true' ]
 }
 
 # With three votes, the quorum survives the restart of this member. On a shared witness, the caller has changed
@@ -42,7 +52,7 @@ restart_and_rejoin() {
 
 # The two servers, the witness, and the passwords.
 first=10.0.1.1:2222 second=10.0.4.1:2222 third=10.0.3.9:2222
-old='' old_in_json='' new=NEW_PASSWORD
+old='' new=NEW_PASSWORD
 
 # After a reload, a member accepts both passwords for an hour. If the change is interrupted for longer, the order
 # of the hosts keeps the primary in the majority: the standby, the primary, and then the witness.
@@ -69,24 +79,15 @@ has_begun() { accepts "$first" "$new" || accepts "$second" "$new"; }
 
 is_standby() {
     leader=$(witness dcs get --cluster "$scope" leader) || return
-    [ "$own" != "$third" ] && ! grep -qE "^name: *[\"']?$leader([^a-zA-Z0-9_.-]|\$)" /etc/patroni/config.yml
+    [ "$own" != "$third" ] && [ "$(document get /etc/patroni/config.yml name)" != "$leader" ]
 }
 
-has_new_password() { printf '"%s"\n' "$new" | grep -qFf - "$1"; }
+has_password() { [ "$(document get --if-exists "$config" "${cluster}password")" = "$1" ]; }
 
-# replace_password FILE
 replace_password() {
-    ! has_new_password "$1" || return 0
-    [ "$(printf '"%s"\n' "$old_in_json" | grep -oFf - "$1" | wc -l)" = 1 ] ||
-        refuse "$1 does not contain the old Raft password exactly once; see pg-witness help raft-password"
-    text=$(cat "$1")
-    printf '%s"%s"%s\n' "${text%%\""$old_in_json"\"*}" "$new" "${text#*\""$old_in_json"\"}" |
-        create "$(realpath "$1")" write_like "$1"
-}
-
-# write_like MODEL FILE: writes the input to FILE, with the owner and mode of MODEL.
-write_like() {
-    (umask 077 && cat > "$2") && chown "$(stat -Lc %u:%g "$1")" "$2" && chmod "$(stat -Lc %a "$1")" "$2"
+    ! has_password "$new" || return 0
+    has_password "$old" || refuse "$config does not contain the old Raft password; see pg-witness help raft-password"
+    printf '%s\n' "$new" | document set "$config" "${cluster}password" >/dev/null
 }
 
 servers_have_changed() { accepts "$first" "$new" && accepts "$second" "$new"; }
@@ -94,9 +95,7 @@ servers_have_changed() { accepts "$first" "$new" && accepts "$second" "$new"; }
 all_have_changed() { servers_have_changed && accepts "$third" "$new"; }
 
 # A reload restarts a member whose partner_addrs have changed, even if only in their order.
-swap_partners() {
-    sed -i --follow-symlinks "s,\"$first\",@FIRST@,; s,\"$second\",\"$first\",; s,@FIRST@,\"$second\"," "$config"
-}
+swap_partners() { document replace "$config" --in "${cluster}partner_addrs" "$first=$second" "$second=$first" >/dev/null; }
 
 # The job runs a private copy of this script, so that the operator can delete the original.
 start_job() {
@@ -121,10 +120,10 @@ finish() {
 await_new_password() { await 60 accepts "$own" "$new" || refuse 'pg-witness has not read the new password; see its log'; }
 
 change_member() {
-    if ! has_new_password "$config"; then
+    if ! has_password "$new"; then
         await 10 is_complete || has_begun || refuse 'the Raft group must have three of three votes; see pg-witness status'
         is_standby || require_changed "$first" "$second"
-        replace_password "$config"
+        replace_password
     fi
     # This restart needs no lock, because the servers begin theirs only when the witness accepts the new password.
     if is_shared && servers_have_changed; then
@@ -150,7 +149,7 @@ change_member() {
 
 # Only a restart also closes the connections that were opened with the old password.
 restart_member() {
-    has_new_password "$config" || refuse 'first run this script without an option, on all three hosts'
+    has_password "$new" || refuse 'first run this script without an option, on all three hosts'
     require_changed "$first" "$second" "$third"
     await 30 is_complete || refuse 'the Raft group must have three of three votes; see pg-witness status'
     ! is_shared || swap_partners
@@ -161,10 +160,11 @@ restart_member() {
 # change_appliance DIRECTORY: an appliance reboots, and then accepts only the new password.
 change_appliance() {
     own=$third
-    grep -qs "\"self_addr\": *\"$own\"" "$1/pg-witness.json" || refuse "$1 is not the directory of the appliance $own"
+    require_editor
+    has_member "$1/pg-witness.json" "$own" || refuse "$1 is not the directory of the appliance $own"
     require_changed "$first" "$second"
     has_begun || refuse 'no server responds with the new password; run this on a host that reaches their Raft ports'
-    replace_password "$1/pg-witness.json"
+    replace_password
     # After an interruption, the appliance can have the new password on trial, and would roll it back.
     if accepts "$own" "$old"; then current=$old; else current=$new; fi
     printf '%s\n' "$current" | pg-witness appliance configure --cluster "$scope" --password-file /dev/stdin "$1"

@@ -40,6 +40,7 @@ if [ ! -x /usr/bin/postgres ]; then
 fi
 apt_install --no-upgrade python3-venv python3-psycopg2 python3-psutil python3-yaml python3-etcd
 install_all_locales
+require_editor
 if ! /opt/patroni/bin/patroni --version >/dev/null 2>&1; then
     python3 -m venv --system-site-packages /opt/patroni
     /opt/patroni/bin/pip install 'patroni[etcd3]==4.1.6'
@@ -85,13 +86,8 @@ systemctl daemon-reload
 # Start Patroni.
 add postgres cluster.crt /etc/patroni/cluster.crt
 add postgres cluster.key /etc/patroni/cluster.key
-quarter_of_disk=$(df -Pm /var/lib/postgresql/15/main | awk 'NR == 2 {mb = int($2 / 4); print (mb < 0 ? 0 : mb)}')
-sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
 exclude_from_automatic_updates
-wrap_base_backup
-wrap_postgres patroni.yml
-shorten_keepalive
-solicit_neighbors_sooner
+pg-witness prepare patroni.yml
 configure_patronictl
 systemctl enable patroni
 # From the next command on, a reboot starts Patroni, and no longer PostgreSQL's own unit.

@@ -10,11 +10,20 @@ scope=orders
 # The functions for a host that is a member of the cluster $scope.
 find_service
 
+# has_member FILE ADDRESS: sets $config to FILE, and $cluster to the start of that member's keys, if FILE has the member.
+has_member() {
+    index=$(cluster_values self_addr "$1" | grep -nxF "$2") || return
+    config=$1 cluster=
+    ! document get "$1" clusters >/dev/null 2>&1 || cluster=clusters.$((${index%%:*} - 1)).
+}
+
 # find_own ADDRESS...: sets $own to the Raft address of this host, if it is one of these, and $config to the cluster's file.
 find_own() {
     [ "$(id -u)" = 0 ] || refuse 'run this script as root'
-    for config in "/etc/pg-witness/conf.d/$scope.json" /etc/pg-witness/config /etc/pg-witness/conf.d/*.json; do
-        for own; do ! grep -qs "\"self_addr\": *\"$own\"" "$config" || return 0; done
+    for candidate in "/etc/pg-witness/conf.d/$scope.json" /etc/pg-witness/config /etc/pg-witness/conf.d/*.json; do
+        [ -e "$candidate" ] || continue
+        require_editor
+        for own; do ! has_member "$candidate" "$own" || return 0; done
     done
     false
 }
@@ -22,11 +31,12 @@ find_own() {
 # Succeeds on a witness of several clusters. A restart of its process would need all of them to be healthy.
 is_shared() {
     [ ! -e /etc/patroni/config.yml ] &&
-        [ "$(grep -sho '"self_addr"' /etc/pg-witness/config /etc/pg-witness/conf.d/*.json | wc -l)" -gt 1 ]
+        [ "$(cluster_values self_addr /etc/pg-witness/config /etc/pg-witness/conf.d/*.json | wc -l)" -gt 1 ]
 }
 
 is_complete() {
-    witness status --json --cluster "$scope" | grep '"reachable":3,' | grep -q '"survives-one-more-loss":true'
+    [ "$(witness status --json --cluster "$scope" |
+        document get /dev/stdin status.clusters.0.raft.reachable status.clusters.0.raft.survives-one-more-loss | xargs)" = '3 true' ]
 }
 
 # With three votes, the quorum survives the restart of this member. On a shared witness, the caller has changed
@@ -55,9 +65,7 @@ members=$(witness raft members "$own")
 if [ -e /etc/patroni/config.yml ]; then
     ! false || require_reverse_lookup "${new%:*}"
     admit 10.0.4.1 2222 5432 8008
-    dynamic=$(patronictl -c /etc/patroni/config.yml show-config)
-    printf '%s\n' "$dynamic" | sed -E 's, 10\.0\.2\.1/32( scram-sha-256|$), 10.0.4.1/32\1,' |
-        patronictl -c /etc/patroni/config.yml edit-config --force --quiet --apply -
+    document replace dynamic --in postgresql.pg_hba '10.0.2.1/32 scram-sha-256=10.0.4.1/32 scram-sha-256' >/dev/null
 else
     admit 10.0.4.1 2222
 fi
@@ -68,7 +76,7 @@ await 120 is_complete || witness status --cluster orders || true
 await 5 is_complete || refuse "$new has not joined. Install that host, run this script on the other surviving host," \
     'and then run it here again'
 
-sed -i --follow-symlinks "s,\"$old\",\"$new\"," "$config"
+document replace "$config" "$old=$new" >/dev/null
 restart_and_rejoin
 ! true || await 90 witness dcs get --cluster orders members/pg2 ||
     refuse 'Patroni does not run on pg2; see journalctl -u patroni there'

@@ -110,10 +110,10 @@ mod tests {
     #[test]
     fn query_module_and_wrapper_agree_with_this_command() {
         assert!(QUERY.contains(&format!("'{SESSION_FILE}'")));
-        let module = include_str!("../../crates/commit-guard/src/server.rs");
+        let module = include_str!("../../../crates/commit-guard/src/server.rs");
         assert!(module.contains(&format!("= {TESTED_VERSIONS:?};")));
         let (first, last) = (TESTED_VERSIONS.start() - 10, TESTED_VERSIONS.end() - 10);
-        let wrapper = include_str!("../wrap_postgres/postgres.sh");
+        let wrapper = include_str!("../wrappers/postgres.sh");
         assert!(wrapper.contains(&format!("1'[{first}-{last}]")));
     }
 

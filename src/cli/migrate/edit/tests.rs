@@ -1,3 +1,4 @@
+use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
 use super::*;
@@ -15,6 +16,18 @@ fn file(text: &str) -> (tempfile::TempDir, Result<PatroniFile, ConfigError>) {
     (folder, read)
 }
 
+fn edited(path: &Path) -> Edited<'static> {
+    Edited::of(Box::leak(PatroniFile::read(path).unwrap().into())).unwrap()
+}
+
+fn add(path: &Path) -> Edited<'static> {
+    edited(path).with_etcd3(&Etcd3Section::new("1234")).unwrap()
+}
+
+fn remove(path: &Path) -> Edited<'static> {
+    edited(path).without_etcd3(ADDRESS).unwrap()
+}
+
 #[test]
 fn adding_and_removing_etcd3_preserves_the_file() {
     for text in [TEXT, TEXT.trim_end()] {
@@ -23,18 +36,14 @@ fn adding_and_removing_etcd3_preserves_the_file() {
         let path = folder.path().join("patroni.yml");
         assert_eq!(patroni.rest_api(), Some("0.0.0.0:8008"));
         assert!(!patroni.has_etcd3());
-        patroni
-            .with_etcd3(&Etcd3Section::new("1234"))
-            .unwrap()
-            .write()
-            .unwrap();
+        add(&path).write().unwrap();
         let written = fs::read_to_string(&path).unwrap();
         assert!(written.starts_with(TEXT) && written.ends_with("password: \"1234\"\n"));
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o640);
 
         let patroni = PatroniFile::read(&path).unwrap();
         assert!(patroni.has_etcd3());
-        patroni.without_etcd3(ADDRESS).unwrap().write().unwrap();
+        remove(&path).write().unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), TEXT);
     }
 }
@@ -42,9 +51,9 @@ fn adding_and_removing_etcd3_preserves_the_file() {
 #[test]
 fn a_section_of_the_operator_becomes_a_comment() {
     let text = format!("etcd3:\n  hosts: {ADDRESS}\n\n  protocol: http\n# Ours\n{TEXT}");
-    let changed = file(&text).1.unwrap().without_etcd3(ADDRESS).unwrap();
+    let changed = remove(&file(&text).0.path().join("patroni.yml"));
     assert_eq!(
-        changed.parts[0].text,
+        changed.parts[0].document.as_str(),
         format!("# etcd3:\n#   hosts: {ADDRESS}\n\n#   protocol: http\n# Ours\n{TEXT}")
     );
 }
@@ -57,10 +66,9 @@ fn a_directory_gets_the_section_in_one_file_and_loses_it_in_all() {
     let read = || PatroniFile::read(folder.path()).unwrap();
     fs::write(path("1.yml"), TEXT).unwrap();
     fs::write(path("2.yml"), "restapi: {listen: 'a:1'}\n").unwrap();
-    fs::write(path("3.yml"), "{name: pg1}").unwrap();
     assert_eq!(read().rest_api(), Some("a:1"));
 
-    let changed = read().with_etcd3(&Etcd3Section::new("1234")).unwrap();
+    let changed = add(folder.path());
     assert_eq!(
         Vec::from_iter(changed.changed_files()),
         [(&*path("2.yml"), None)]
@@ -69,7 +77,7 @@ fn a_directory_gets_the_section_in_one_file_and_loses_it_in_all() {
     assert!(read().has_etcd3());
 
     fs::write(path("4.yml"), "etcd3:\n  protocol: http\n").unwrap();
-    read().without_etcd3(ADDRESS).unwrap().write().unwrap();
+    remove(folder.path()).write().unwrap();
     assert!(!read().has_etcd3());
     assert_eq!(text("1.yml"), TEXT);
     assert_eq!(text("2.yml"), "restapi: {listen: 'a:1'}\n");
@@ -85,18 +93,38 @@ fn password_goes_into_a_private_file_and_only_files_with_one_are_restricted() {
         for (name, text, mode) in [
             ("patroni.yml", TEXT, before[0]),
             ("tags.yml", "tags: {}\n", before[1]),
-            // An interrupted run of an earlier version can have left this.
-            ("tags.yml.new", "", 0o666),
+            // An interrupted run can have left this.
+            ("tags.yml.partial", "", 0o666),
         ] {
             fs::write(path(name), text).unwrap();
             fs::set_permissions(path(name), fs::Permissions::from_mode(mode)).unwrap();
         }
-        let patroni = PatroniFile::read(directory.path()).unwrap();
-        let changed = patroni.with_etcd3(&Etcd3Section::new("1234")).unwrap();
-        let changed = changed.restricted(&path("journal"), &Accounts::of_host());
+        let changed = add(directory.path()).restricted(&path("journal"), &Accounts::of_host());
         changed.write().unwrap();
         assert_eq!(["patroni.yml", "tags.yml"].map(mode), after);
     }
+}
+
+#[test]
+fn file_in_braces_gets_and_loses_the_section() {
+    let text = "{raft: {self_addr: '10.0.0.1:2222'}}\n";
+    let (directory, _) = file(text);
+    let path = directory.path().join("patroni.yml");
+    add(&path).write().unwrap();
+    assert!(PatroniFile::read(&path).unwrap().etcd3_login().is_some());
+    remove(&path).write().unwrap();
+    assert_eq!(fs::read_to_string(path).unwrap(), text);
+}
+
+#[test]
+fn preferred_dcs_is_rejected() {
+    let error = file(&format!("{TEXT}etcd:\n  host: a\n")).1.err().unwrap();
+    assert!(
+        error
+            .to_string()
+            .contains("patroni.yml: etcd: Patroni uses the DCS"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -115,25 +143,4 @@ fn patroni_and_the_store_must_agree_on_tls() {
             "{error}"
         );
     }
-}
-
-#[test]
-fn unsupported_file_is_rejected_and_left_unchanged() {
-    let (folder, read) = file("{raft: {self_addr: '10.0.0.1:2222'}}\n");
-    let error = read
-        .unwrap()
-        .with_etcd3(&Etcd3Section::new("1234"))
-        .err()
-        .unwrap();
-    assert!(error.to_string().contains("without braces"), "{error}");
-    let path = folder.path().join("patroni.yml");
-    assert!(!fs::read_to_string(path).unwrap().contains("etcd3"));
-
-    let error = file(&format!("{TEXT}etcd:\n  host: a\n")).1.err().unwrap();
-    assert!(
-        error
-            .to_string()
-            .contains("patroni.yml: etcd: Patroni uses the DCS"),
-        "{error}"
-    );
 }

@@ -5,10 +5,13 @@ use std::fs;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command};
 use std::time::Duration;
 
+use super::patronictl::output;
 use crate::config::PatroniAccess;
 
 /// Overrides the defaults of applications. A standby rejects the isolation level `serializable`.
@@ -20,7 +23,7 @@ const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp;\n";
 const ROW_BYTES_MAX: u64 = 64 << 10;
 
 /// Returns a command that logs in as Patroni does, over the Unix socket of the running server.
-pub(super) fn command(patroni: &PatroniAccess) -> Result<Command, String> {
+pub fn command(patroni: &PatroniAccess) -> Result<Command, String> {
     let file = patroni.data_dir.join("postmaster.pid");
     let lock_file = fs::read_to_string(&file).map_err(|error| {
         let file = file.display();
@@ -40,8 +43,24 @@ pub(super) fn command(patroni: &PatroniAccess) -> Result<Command, String> {
     Ok(psql)
 }
 
+/// Runs `statement` in a new session, and returns its fields, each followed by a zero byte. Root uses the
+/// server's account, which peer authentication requires.
+pub fn query(patroni: &PatroniAccess, statement: &str) -> Result<String, String> {
+    let mut psql = command(patroni)?;
+    psql.args(["-At0z", "-v", "ON_ERROR_STOP=1", "-c", SETTINGS])
+        .args(["-c", "SET statement_timeout = '30s'", "-c", statement])
+        .env("PGCONNECT_TIMEOUT", "10")
+        .current_dir("/");
+    if rustix::process::geteuid().is_root()
+        && let Ok(account) = fs::metadata(patroni.data_dir.join("postmaster.pid"))
+    {
+        psql.uid(account.uid()).gid(account.gid());
+    }
+    output(&mut psql, "").map_err(|why| format!("psql has failed: {why}"))
+}
+
 /// One psql process, which runs queries on request.
-pub(super) struct Session {
+pub struct Session {
     psql: Child,
     /// psql's standard input and output. Unlike a pipe, a socket has a read timeout.
     stream: BufReader<UnixStream>,
@@ -49,7 +68,7 @@ pub(super) struct Session {
 
 impl Session {
     /// `psql` is the result of [`command`].
-    pub(super) fn open(psql: Command) -> Result<Self, String> {
+    pub fn open(psql: Command) -> Result<Self, String> {
         let name = psql.get_program().display().to_string();
         Self::spawn(psql).map_err(|error| format!("cannot run {name}: {error}"))
     }
@@ -67,7 +86,7 @@ impl Session {
     }
 
     /// Returns the only row of `query`, with its newline. Blocks for at most `timeout`.
-    pub(super) fn row(&mut self, query: &str, timeout: Duration) -> Option<String> {
+    pub fn row(&mut self, query: &str, timeout: Duration) -> Option<String> {
         let (stream, mut row) = (self.stream.get_mut(), String::new());
         stream.set_read_timeout(Some(timeout)).ok()?;
         stream.write_all(query.as_bytes()).ok()?;
