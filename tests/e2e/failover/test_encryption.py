@@ -88,7 +88,7 @@ def test_own_certificate_survives_its_renewal_and_a_failover(s, sslmode):
     def runbook():
         words = {**FILES, "issuer.crt": str(s.folder / "issuer.crt")}
         # The installed copies keep their names.
-        words |= {it: it for it in ("/etc/patroni/issuer.crt", "/etc/pg-witness/issuer.crt")}
+        words |= {it: it for it in ("/etc/pg-witness/issuer.crt", *(f"/etc/patroni/{name}" for name in words))}
         return Runbook(s, "security.md", "Using your own certificate", words=words)
 
     (s.folder / "issuer.crt").write_text(authority.cert.read_text())

@@ -115,7 +115,7 @@ def subscribe(s, major):
             }
         }
     )
-    with pytest.raises(CommandFailed, match="grep"):
+    with pytest.raises(CommandFailed, match="has no list"):
         subscriber.book("Changing a slot into a failover slot", primary).run()
     subscriber.book("Preparing the servers", primary).run()
     subscriber.book("Adding a consumer", primary).run()

@@ -8,7 +8,7 @@ from framework.patroni import faults, stalls
 from framework.patroni.cluster import await_that
 from framework.patroni.early_release import await_reason, releases
 from framework.patroni.host import SCOPE
-from framework.patroni.options import LIGHT
+from framework.patroni.options import LIGHT, Addon
 from framework.patroni.runbook import CommandFailed, Runbook, blocks
 from framework.patroni.scenario import scenario
 from framework.patroni.trial import await_yes
@@ -17,6 +17,20 @@ from framework.patroni.trouble import cluster, page, paste
 from .test_lapses import RECOMMENDED, await_alarm
 from .test_rewind_slot import MUCH_MB, write_wal
 from .test_runbooks import NEW_ADDRESS, copy_patronis_file
+
+#: Each value is above PostgreSQL's default, with which the replica could not start.
+LIMITS = {
+    "max_connections": 120,
+    "max_worker_processes": 9,
+    "max_wal_senders": 23,
+    "max_prepared_transactions": 3,
+    "max_locks_per_transaction": 140,
+}
+
+
+class RaisedLimits(Addon):
+    def customize(self, patroni, node):
+        patroni["bootstrap"]["dcs"]["postgresql"]["parameters"] |= LIMITS
 
 
 class Replica:
@@ -85,7 +99,7 @@ class Replica:
         self.sql("CREATE TABLE after_the_disaster ()")
 
 
-@scenario(**RECOMMENDED, ends_degraded=True)
+@scenario(**RECOMMENDED | {"addons": (*RECOMMENDED["addons"], RaisedLimits)}, ends_degraded=True)
 def test_replica_without_patroni(s):
     old, replica = s.primary(), Replica(s)
     # The package creates this instance.
@@ -93,6 +107,7 @@ def test_replica_without_patroni(s):
     replica.port = 5433
     replica.book("A replica without Patroni").run()
     replica.await_current()
+    assert {it: replica.sql(f"SHOW {it}") for it in LIMITS} == {it: str(value) for it, value in LIMITS.items()}
     await_reason(s, "armed")
     stalls.await_reason(s, "armed")
     began = clock.now()

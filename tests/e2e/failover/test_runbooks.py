@@ -7,6 +7,7 @@ import pytest
 import yaml
 from framework import paths
 from framework.patroni import judgement, layouts
+from framework.patroni.administration import password_runbook
 from framework.patroni.cluster import await_that
 from framework.patroni.host import DATA_DIR, PATRONI_CONFIG, WITNESS_CONFIG
 from framework.patroni.installation import copy_companions
@@ -135,18 +136,17 @@ def test_runbook_witness_address(s):
 
 
 @scenario(dcs="raft")
-def test_runbook_password_in_a_file_without_quotes(s):
-    primary, standby = s.primary(), s.standby()
-    login = primary.settings()["postgresql"]["authentication"]["replication"]
-    old, new = login["password"], "f" * 48
-    words = {"runuser": f"yes {new} | runuser", "ROLE": login["username"], "OLD_PASSWORD": old, "NEW_PASSWORD": new}
-    with pytest.raises(CommandFailed):
-        Runbook(s, "everyday-changes.md", "Changing a password", words=words).run(through=1)
-    for node in s.nodes.values():
-        node.config.write_text(node.config.read_text().replace(old, f'"{old}"'))
-    Runbook(s, "everyday-changes.md", "Changing a password", words=words).run(through=3)
-    for node in s.nodes.values():
-        assert node.settings()["postgresql"]["authentication"]["replication"]["password"] == new
+def test_runbook_password_changes_only_its_key(s):
+    primary, standby, new = s.primary(), s.standby(), "f" * 48
+    expected = {node: node.settings() for node in s.nodes.values()}
+    mistyped = password_runbook(s, "replicator", new)
+    mistyped.words["KEY"] = "postgresql.authentication.replicator.password"
+    with pytest.raises(CommandFailed, match="has no key"):
+        mistyped.run(through=1)
+    password_runbook(s, "replicator", new).run(through=3)
+    for node, settings in expected.items():
+        settings["postgresql"]["authentication"]["replication"]["password"] = new
+        assert node.settings() == settings
     s.await_unchanged(primary)
     # The old primary needs the new password to rejoin.
     s.switch_over(primary, standby)

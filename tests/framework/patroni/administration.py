@@ -10,11 +10,10 @@ from framework import clock
 
 from . import judgement
 from .cluster import Cluster, await_that
-from .host import PATRONI_CONFIG, WITNESS_CONFIG
 from .installation import PROXY_PORT
 from .node import Member, Node
 from .options import LIGHT, Addon
-from .runbook import Runbook, with_variables
+from .runbook import Runbook, password_keys, with_variables
 
 PAGE = "everyday-changes.md"
 #: The servers inspect their databases once a minute, and confirm some findings with a second inspection.
@@ -86,26 +85,21 @@ def await_status(
     )
 
 
+def password_runbook(s: Cluster, role: str, new: str) -> Runbook:
+    ((file, key),) = password_keys(role)
+    words = {
+        "runuser": f"yes {new} | runuser",
+        "ROLE": role,
+        "FILE": file,
+        "KEY": key,
+        "NEW_PASSWORD": new,
+        "false": str("replicat" in role),
+    }
+    return Runbook(s, PAGE, "Changing a password", words=words)
+
+
 def change_password(s: Cluster, role: str) -> None:
-    primary, standby, new = s.primary(), s.standby(), secrets.token_hex(24)
-    files = "".join(primary.host.path(it).read_text() for it in (PATRONI_CONFIG, WITNESS_CONFIG))
-    pattern = rf'password: \W?(\w+)\W?(?:\s+ssl.*)*\s+username: {role}\n|"{role}",\s+"password": "(\w+)"'
-    (old,) = map("".join, re.findall(pattern, files))
-    for node in (primary, standby):
-        # The test has reformatted the generated file, in which each password has quotes.
-        node.config.write_text(node.config.read_text().replace(f" {old}\n", f' "{old}"\n'))
-    book = Runbook(
-        s,
-        PAGE,
-        "Changing a password",
-        words={
-            "runuser": f"yes {new} | runuser",
-            "ROLE": role,
-            "OLD_PASSWORD": old,
-            "NEW_PASSWORD": new,
-            "false": str(role == "replicator"),
-        },
-    )
+    book = password_runbook(s, role, secrets.token_hex(24))
     book.run(through=3)
     # These hosts have no journal, and only the password of the `etcd3` port depends on this step.
     book.skip(through=4)

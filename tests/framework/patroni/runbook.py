@@ -18,7 +18,7 @@ from framework import clock, paths
 
 from . import services
 from .cluster import Cluster, await_that
-from .host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
+from .host import PATRONI_CONFIG, SCOPE
 from .node import Node
 from .parts import Program
 from .witness_machine import WitnessMachine
@@ -83,21 +83,11 @@ def with_variables(script: str) -> str:
     return f"[ ! -e {PATRONI_CONFIG} ] || {command}\n{script}"
 
 
-def without_pg_witness(script: str, node: Node) -> str:
-    """Adapts `script` to a server with `raft:`, as `raft-setup.md` tells its reader to."""
-    if node.config.exists():
-        section = node.settings()["postgresql"]
-        variables = {
-            "PGDATA": section["data_dir"],
-            "PGCONF": section.get("config_dir", section["data_dir"]),
-            "PGBIN": section["bin_dir"],
-            "PGHOST": section["parameters"]["unix_socket_directories"],
-            "PGPORT": section["listen"].rpartition(":")[2],
-        }
-        script = script.replace('eval "$(pg-witness env)"', shlex.join(["export", *map("=".join, variables.items())]))
-    script = script.replace(f"{PATRONI_CONFIG} {WITNESS_CONFIG}", PATRONI_CONFIG)
-    hidden = f"mount --bind /dev/null /usr/local/bin/pg-witness\n{script}"
-    return shlex.join(["unshare", "--mount", "sh", "-ec", hidden])
+def password_keys(login: str) -> list[tuple[str, str]]:
+    """Returns each file and key that the table of "Changing a password" has for a role, `REST API` or `etcd3`."""
+    text = (paths.ROOT / "src/manual/everyday-changes.md").read_text().split("\n## Changing a password\n")[1]
+    (cell,) = re.findall(rf"(?m)^\|[^|]*\b{login}\b[^|]*\|([^|]*)\|", text)
+    return [(file or PATRONI_CONFIG, key) for key, file in re.findall(r"`([\w.]+)`(?: in `(\S+)`)?", cell)]
 
 
 class Runbook:
@@ -230,7 +220,7 @@ class Runbook:
                     self._systemd(member, *shlex.split(line, comments=True))
                 continue
             script = "\n".join(group)
-            adapted = f"set -e\n{self._adapted(script, member)}"
+            adapted = f"set -e\n{with_variables(script) if self._has_variables else script}"
             if re.search(r"pg-witness (maintain|status --wait|cluster-key)", script):
                 done = services.attempt(self._cluster, member, adapted)
             else:
@@ -241,10 +231,6 @@ class Runbook:
                     f"on {member}, exit status {done.returncode}: {'; '.join(script.splitlines())}\n{output}"
                 )
         return output
-
-    def _adapted(self, script: str, member: Node | WitnessMachine) -> str:
-        script = with_variables(script) if self._has_variables else script
-        return without_pg_witness(script, member) if isinstance(member, Node) and not member.store else script
 
     def _systemd(self, member: Node | WitnessMachine, command: str, *arguments: str) -> None:
         if command == "systemctl":

@@ -12,7 +12,7 @@ from framework import clock
 from framework.paths import ROOT
 from framework.patroni.application import TABLE, Application
 from framework.patroni.drivers import JdbcApplication, NodeApplication, safe_timeouts
-from framework.patroni.runbook import blocks, sets_variables, with_variables
+from framework.patroni.runbook import blocks, password_keys, sets_variables, with_variables
 from framework.process import Process, await_that
 
 from release.packages.engine import Engine
@@ -184,24 +184,21 @@ class Deployment:
                 output += "".join(self._type(hosts[role], script, block.is_repeated) for role in block.hosts)
         return output
 
-    def change_password(self, old: str, new: str, role: str | None) -> None:
-        """Follows the manual for the password of `role`, or of a service."""
+    def change_password(self, login: str, new: str) -> None:
+        """Follows the manual for the password of a role, of the `REST API` or of `etcd3`."""
         primary, standby = self.await_redundancy()
+        hosts, is_role = {"PRIMARY": primary, "STANDBY": standby}, login not in ("REST API", "etcd3")
         words = {
             "runuser": f"yes {new} | runuser",
-            "ROLE": role or "",
-            "OLD_PASSWORD": old,
+            "ROLE": login,
             "NEW_PASSWORD": new,
             "10.0.1.1": primary.address,
-            "replication=false": f"replication={'replicat' in (role or '')}",
+            "replication=false": f"replication={'replicat' in login}",
         }
-        self.follow(
-            "Changing a password",
-            {"PRIMARY": primary, "STANDBY": standby},
-            words,
-            None if role else [1, 3, 4, 5],
-            "everyday-changes.md",
-        )
+        for file, key in password_keys(login):
+            steps = [1, 2, 3] if is_role else [1, 3]
+            self.follow("Changing a password", hosts, words | {"FILE": file, "KEY": key}, steps, "everyday-changes.md")
+        self.follow("Changing a password", hosts, words, [4, 5, 6] if is_role else [4, 5], "everyday-changes.md")
 
     def _type(self, host: Machine, script: str, is_repeated: bool) -> str:
         if is_repeated:

@@ -67,14 +67,12 @@ def test_stop_of_the_primary_is_preceded_by_a_checkpoint(d: Deployment) -> None:
 def test_each_password_changes_without_an_error(d: Deployment) -> None:
     primary, standby = d.await_redundancy()
     began = clock.now()
-    with pytest.raises(AssertionError, match="grep"):
-        d.change_password("not-in-the-files", "new", "replicator")
     for name, pattern in (ROLES | SERVICES).items():
         (old,), new = (
             re.findall(pattern, primary.type("cat /etc/patroni/config.yml /etc/pg-witness/config")),
             secrets.token_hex(24),
         )
-        d.change_password(old, new, name if name in ROLES else None)
+        d.change_password(name, new)
         assert not any(old in server.type("cat /etc/patroni/config.yml /etc/pg-witness/config") for server in d.servers)
         if name in ROLES:
             login = f"psql -h {primary.address} -U {name} -d postgres -c ''"

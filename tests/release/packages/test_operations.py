@@ -259,11 +259,12 @@ def test_lost_witness_is_replaced(d):
 def test_each_password_of_patroni_changes(d):
     hosts = roles(d)
     primary, standby = hosts["PRIMARY"], hosts["STANDBY"]
-    logins = re.findall(r'username: (\w+)\s+password: "(\w+)"', primary.type("cat /etc/patroni/config.yml"))
+    logins = re.findall(r'username: (\w+)\s+password: "\w+"', primary.type("cat /etc/patroni/config.yml"))
     assert len(logins) == primary.type("cat /etc/patroni/config.yml").count("password:") >= 4
     with uninterrupted_writes(d, primary):
-        for user, old in logins:
-            d.change_password(old, secrets.token_hex(24), None if user == "patroni" else user)
+        # Both services have the user `patroni`.
+        for login in ("etcd3", "REST API", *(it for it in logins if it != "patroni")):
+            d.change_password(login, secrets.token_hex(24))
     # The old primary needs the new passwords to rejoin.
     assert d.await_redundancy()[0] is primary
     primary.cut_power()
