@@ -14,6 +14,7 @@ use super::dcs::DcsArgs;
 use super::maintain::MaintainArgs;
 use super::migrate::args::MigrateArgs;
 use super::new_cluster::args::NewClusterArgs;
+use super::new_cluster::haproxy::running::HaproxyArgs;
 use super::new_cluster::replacement::args::ReplaceHostArgs;
 use super::new_cluster::roles::CreateRolesArgs;
 use super::options::{AcceptLoss, ConfigOption, ConfigOrFile, NamedCluster, PatroniFile};
@@ -170,6 +171,12 @@ pub(super) enum Command {
          help replace-a-host.",
     ]))]
     ReplaceHost(ReplaceHostArgs),
+    /// Print haproxy.cfg for the present servers and clients.
+    #[command(after_help = paragraphs(&[
+        "Run the command as root on a server of a cluster from new-cluster. It needs a quorum, changes nothing, and \
+         prints no part of the file if it fails. See pg-witness help reconfiguring-haproxy.",
+    ]))]
+    HaproxyConfig(HaproxyArgs),
     /// Change the key pair with which the servers verify each other.
     #[command(after_help = paragraphs(&[
         "Run the commands as root on a server. Create the pair once, copy it to the other members, and run install on \

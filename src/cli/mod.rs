@@ -137,6 +137,7 @@ fn carry_out(command: Command, env: &Env) -> Result<ExitCode, Failure> {
         }
         Command::NewCluster(args) => new_cluster::main(args.cluster()?),
         Command::ReplaceHost(args) => new_cluster::replace_host(&args.checked()?, env),
+        Command::HaproxyConfig(args) => new_cluster::haproxy::running::main(&args, env),
         Command::Raft(args) => raft::main(&args, env),
         Command::Dcs(args) => dcs::main(&args, env),
         Command::Appliance(args) => appliance::main(&args, env),

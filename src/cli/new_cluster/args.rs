@@ -350,7 +350,7 @@ pub(super) fn witness_host(word: &str) -> Result<NewHost, UsageError> {
     })
 }
 
-fn network(word: &str) -> Result<Subnet, UsageError> {
+pub(super) fn network(word: &str) -> Result<Subnet, UsageError> {
     let why = |why| format!("this {why}; write networks such as 10.0.4.0/24,10.0.5.7");
     word.parse().map_err(|it| refused(word, &why(it)))
 }

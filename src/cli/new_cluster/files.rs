@@ -3,10 +3,11 @@
 use zeroize::Zeroizing;
 
 use super::args::NewCluster;
+use super::haproxy::Proxy;
 use super::host::NewHost;
 use super::key_pair::KeyPair;
 use super::platform::{Platform, StaticAddress};
-use super::ports::{REST_API_PORT, STATUS_PORT};
+use super::ports::STATUS_PORT;
 use super::secrets::{ClusterSecrets, PROBE_ROLE, WRITE_CHECK_ROLE};
 use super::text::only_if;
 use super::tls::{CLUSTER, ISSUER_FILE};
@@ -21,7 +22,7 @@ pub(super) type File = (String, Zeroizing<String>);
 
 /// Returns every file of a new cluster.
 pub(super) fn all(cluster: &NewCluster, secrets: &ClusterSecrets) -> Vec<File> {
-    let mut files = vec![("haproxy.cfg".into(), haproxy(cluster).into())];
+    let mut files = vec![("haproxy.cfg".into(), Proxy::of(cluster).text().into())];
     for host in cluster.hosts() {
         files.push(file(
             host,
@@ -189,64 +190,4 @@ fn appliance(network: &StaticAddress) -> String {
     );
     keys.extend(network.dns.map(|it| format!(r#""dns": ["{it}"]"#)));
     format!("\n  \"appliance\": {{{}}},", keys.join(", "))
-}
-
-fn haproxy(cluster: &NewCluster) -> String {
-    // No host's name contains a period.
-    const RECENT: &str = ".recently";
-    let (scope, port) = (&cluster.name, cluster.postgresql_port());
-    let server = |NewHost { name, address, .. }: &NewHost, suffix: &str| {
-        let family = only_if(address.is_name(), "ipv4@");
-        format!("\n    server {name}{suffix} {family}{address}:{port} check")
-    };
-    let with_tls = |host: &NewHost, suffix: &str| {
-        let (address, identity) = (&host.address, cluster.identity());
-        let mut line = server(host, suffix) + " check-ssl verify ";
-        if identity.names_host {
-            line += &format!("required ca-file /etc/haproxy/{}", identity.trusted);
-            // HAProxy cannot match an IP address in a certificate.
-            line += only_if(address.is_name(), &format!(" verifyhost {address}"));
-        } else {
-            // A check contains no secret, and the proxy's host then needs no file.
-            line += "none";
-        }
-        line
-    };
-    let is_up = |server: &str| format!("{{ srv_is_up({server}) }}");
-    let rule = |port: &str, name: &str| {
-        format!("\n    http-request return status 200 if {{ path /{scope}-{port}/{name} }}")
-    };
-    let standby_rule = |NewHost { name, .. }: &NewHost| {
-        let [role, host] = ["replicas", "hosts"].map(|it| is_up(&format!("{scope}-{it}/{name}")));
-        format!("{} {role} {host}", rule("standby", name))
-    };
-    let primary_rules = |NewHost { name, .. }: &NewHost| {
-        let rule = rule("primary", name);
-        let others = cluster.servers.iter().filter(|it| it.name != *name);
-        let no_other: String = others.map(|it| format!(" !{}", is_up(&it.name))).collect();
-        let (now, recently) = (is_up(name), is_up(&format!("{name}{RECENT}")));
-        format!("{rule} {now}{rule} {recently}{no_other}")
-    };
-    let each = |line: &dyn Fn(&NewHost) -> String| -> String {
-        cluster.servers.iter().map(line).collect()
-    };
-    let clients = cluster.clients.iter();
-    let clients = clients.map(|it| format!(" {}/{}", it.address(), it.bits()));
-    let admission = format!(
-        include_str!("admission.cfg.in"),
-        clients = String::from_iter(clients)
-    );
-    format!(
-        include_str!("haproxy.cfg.in"),
-        scope = scope,
-        admission = admission.trim_end(),
-        rest_api_port = REST_API_PORT,
-        wildcard = cluster.witness.address.wildcard(),
-        plain = each(&|it| server(it, "")),
-        hosts = each(&|it| format!("{} port {port}", server(it, ""))),
-        with_tls = each(&|it| with_tls(it, "")),
-        recently = each(&|it| with_tls(it, RECENT)),
-        primary_rules = each(&primary_rules),
-        standby_rules = each(&standby_rule),
-    )
 }

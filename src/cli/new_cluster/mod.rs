@@ -1,6 +1,6 @@
 //! `pg-witness new-cluster`: writes the files and install scripts of two servers and their witness.
-//! `replace-host` does that for one host of a running cluster. This file, `key_pair`, `roles`, `this_host`, `existing::inspect`
-//! and `replacement::survey` do the I/O; the other submodules are pure.
+//! `replace-host` does that for one host of a running cluster. This file, `key_pair`, `roles`, `this_host`, `existing::inspect`,
+//! `haproxy::running` and `replacement::survey` do the I/O; the other submodules are pure.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
@@ -24,6 +24,7 @@ mod appliance_steps;
 pub mod args;
 mod existing;
 mod files;
+pub(super) mod haproxy;
 mod host;
 mod instructions;
 pub(super) mod key_pair;

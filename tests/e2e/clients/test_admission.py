@@ -4,8 +4,6 @@ import socket
 from contextlib import suppress
 
 import pytest
-from framework.patroni.runbook import blocks
-from framework.process import await_that
 
 from .test_stranding import haproxy, site  # noqa: F401
 
@@ -20,7 +18,7 @@ def is_served(machine, address, port):
 
 
 @pytest.mark.parametrize("port", [5000, 5001])
-def test_other_host_is_rejected_until_it_is_admitted(site, port):  # noqa: F811
+def test_other_host_is_rejected(site, port):  # noqa: F811
     app = site.app
     client, other = (app.network.machine(name, byte) for name, byte in (("client", 33), ("other", 50)))
     # keepalived's users often have this setting.
@@ -28,9 +26,3 @@ def test_other_host_is_rejected_until_it_is_admitted(site, port):  # noqa: F811
     for machine, address in ((app, "127.0.0.1"), (app, "127.0.1.1"), (app, app.address), (client, app.address)):
         assert is_served(machine, address, port), (machine.name, address)
     assert not is_served(other, app.address, port)
-
-    edit, *_ = blocks("everyday-changes.md", "Admitting a client to HAProxy")[0].lines
-    app.run("sh", "-c", edit.replace("/etc/haproxy/haproxy.cfg", str(site.file)).replace("10.0.4.0/24", other.address))
-    site.start("-sf", site.proxy.pid)
-    await_that(lambda: is_served(other, app.address, port), 30, site.proxy.log.read_text)
-    assert not is_served(site.new.machine, app.address, port)

@@ -2,15 +2,12 @@
 
 import select
 import socket
-import subprocess
-from contextlib import ExitStack
 from types import SimpleNamespace
 
 import pytest
-from framework.patroni.runbook import blocks
 from framework.process import await_that
 
-from .test_stranding import Server, haproxy, site  # noqa: F401
+from .test_stranding import haproxy, site  # noqa: F401
 
 pytestmark = pytest.mark.long
 
@@ -59,26 +56,6 @@ def test_second_cluster_is_rejected_until_its_checks_have_their_own_port(site: S
         check = site.start("-c")
         await_that(lambda it=check: not it.alive(), 30, check.log.read_text)
         assert check.exit_status == status
-
-
-def test_added_server_replaces_a_silent_primary(site: SimpleNamespace) -> None:  # noqa: F811
-    machine = site.app.network.machine("pg3", 14)
-    command = blocks("maintenance.md", "Adding it to HAProxy")[0].lines[0]
-    words = {"10.0.2.1": site.new.machine.address, "10.0.4.1": machine.address, "/etc/haproxy": site.file.parent}
-    for word, replacement in words.items():
-        command = command.replace(word, str(replacement))
-    subprocess.run(command, shell=True, check=True)
-    with ExitStack() as cleanup:
-        third = Server(machine, site.file.parent / "pg1", cleanup)
-        site.start("-sf", site.proxy.pid)
-        await_log(site, "orders-primary/pg3 is DOWN")
-        site.session(third, 5001)
-        for old, new in ((site.old, third), (third, site.new)):
-            client = site.session(old)
-            assert not ends_within(client, 3)
-            old.machine.isolate("drop")
-            new.is_primary = True
-            assert ends_within(client, 4)
 
 
 def test_full_ports_stop_no_check(site: SimpleNamespace) -> None:  # noqa: F811

@@ -5,13 +5,16 @@ from typing import Any
 
 import psycopg
 import pytest
-from framework import clock
+from framework import clock, paths
 from framework.patroni import faults
+from framework.patroni.administration import Clients
 from framework.patroni.cluster import Cluster, await_that
 from framework.patroni.early_release import await_reason
-from framework.patroni.installation import PROXY_PORT
+from framework.patroni.installation import PROXY_PORT, assert_haproxy_config_is_unchanged
 from framework.patroni.node import Node
 from framework.patroni.options import LIGHT
+from framework.patroni.proxies import Proxies, reconfigure_haproxy
+from framework.patroni.runbook import CommandFailed
 from framework.patroni.scenario import scenario
 
 READ_PORT = 5001
@@ -80,3 +83,34 @@ def test_sessions_leave_a_replaced_primary_and_stay_when_it_resumes(s: Cluster) 
         after = session(s, new)
     assert s.await_well() is new
     assert server_of(after) == new.machine.address
+
+
+@scenario(**LIGHT, addons=(Clients, Proxies))
+def test_reconfigured_proxy_keeps_its_added_client_and_an_absent_server(s: Cluster) -> None:
+    primary, standby = s.primary(), s.standby()
+    client = s.network.machine("client", 50)
+
+    def is_admitted() -> bool:
+        command = [paths.POSTGRES_BIN / "pg_isready", "-q", "-h", s.outside.address, "-p", PROXY_PORT]
+        return bool(client.run(*command, check=False).returncode == 0)
+
+    assert not is_admitted()
+    assert f"{client.address}/32" in reconfigure_haproxy(s, f"--clients {client.address}")
+    await_that(is_admitted, 30, s.haproxy.log.read_text)
+
+    standby.crash()
+    await_that(lambda: standby.name not in s.patronictl("list"), 60, s.describe)
+    with pytest.raises(CommandFailed, match=f"{standby.machine.address} has no member key"):
+        reconfigure_haproxy(s)
+    assert not (s.folder / "haproxy.new").read_text()
+    absent = f"--server {standby.name}={standby.machine.address}"
+    assert_haproxy_config_is_unchanged(s, primary, absent)
+    assert "\n< " not in reconfigure_haproxy(s, absent)
+    standby.start()
+    s.await_well()
+    session(s, standby, READ_PORT)
+
+    reconfigure_haproxy(s, "--bind 127.0.0.1")
+    await_that(lambda: not is_admitted(), 30, s.haproxy.log.read_text)
+    assert "\n< " not in reconfigure_haproxy(s)
+    session(s, primary)

@@ -8,6 +8,7 @@ from framework.patroni import faults, stalls
 from framework.patroni.cluster import await_that
 from framework.patroni.early_release import await_reason, releases
 from framework.patroni.host import SCOPE
+from framework.patroni.installation import assert_haproxy_config_is_unchanged
 from framework.patroni.options import LIGHT, Addon
 from framework.patroni.runbook import CommandFailed, Runbook, blocks
 from framework.patroni.scenario import scenario
@@ -154,6 +155,7 @@ def test_replica_with_patroni(s):
     with pytest.raises(CommandFailed, match="grep"):
         wrong_host.run()
     assert len(s.member_set(s.witness)) == 3
+    assert_haproxy_config_is_unchanged(s, old)
     await_alarm(s, "Fast failover and stall failover cannot act, because the cluster needs exactly two servers")
     with faults.UNPLUGGED(s, replica.node):
         old.crash()

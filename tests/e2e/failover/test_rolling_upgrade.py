@@ -1,12 +1,14 @@
 """The README's cluster changes from the previous release to this one and back, one host at a time, while clients write."""
 
 import os
+import re
 
 from contract import built, releases
 from framework import clock, paths
 from framework.patroni import early_release, stalls
 from framework.patroni.administration import README, Clients, await_redundancy, cut_power
 from framework.patroni.cluster import await_that
+from framework.patroni.installation import print_haproxy_config
 from framework.patroni.options import Addon
 from framework.patroni.scenario import ANY_ROLE, scenario
 
@@ -71,5 +73,8 @@ def test_upgrade_and_downgrade_interrupt_no_writes(s):
 @scenario(**OLD_CLUSTER, raft_leader=ANY_ROLE)
 def test_half_upgraded_cluster_fails_over_in_both_directions(s):
     change_to(s, paths.pg_witness(), ORDER[:2])
+    old, new = (s.generated / "haproxy.cfg").read_text(), print_haproxy_config(s.standby())
+    addresses = re.compile(r"\d+(?:\.\d+){3}(?:/\d+|:5432)")
+    assert set(addresses.findall(new)) == set(addresses.findall(old))
     fail_over_early(s)
     fail_over_early(s)

@@ -5,13 +5,15 @@ import json
 
 import pytest
 import yaml
-from framework import paths
+from framework import clock, paths
 from framework.patroni import judgement, layouts
 from framework.patroni.administration import password_runbook
 from framework.patroni.cluster import await_that
+from framework.patroni.failover_time import first_commit
 from framework.patroni.host import DATA_DIR, PATRONI_CONFIG, WITNESS_CONFIG
-from framework.patroni.installation import copy_companions
+from framework.patroni.installation import assert_haproxy_config_is_unchanged, copy_companions
 from framework.patroni.named import NAMED, WithTls
+from framework.patroni.proxies import Proxies, reconfigure_haproxy
 from framework.patroni.runbook import CommandFailed, Runbook
 from framework.patroni.scenario import scenario
 
@@ -97,11 +99,13 @@ def test_runbook_replace_data_node(s, address):
 
 @scenario(layout="generated", dcs="raft")
 @scenario(layout="generated", production=True)
-@scenario(layout="converted", formed=False)
+@scenario(layout="converted", formed=False, addons=(Proxies,))
 def test_runbook_add_data_node(s, layout):
     if layout == "converted":
         layouts.start_converted(s)
     primary, before = s.primary(), dynamic_configuration(s)
+    if primary.store:
+        assert_haproxy_config_is_unchanged(s, primary)
     book = Runbook(s, "maintenance.md", "Adding a server")
     new = s.add_server("pg3", 14)
     book.hosts["pg3"], book.words[NEW_ADDRESS] = new, new.machine.address
@@ -117,10 +121,15 @@ def test_runbook_add_data_node(s, layout):
     s.await_unchanged(primary)
     after = dynamic_configuration(s)
     del after["postgresql"]["pg_hba"][:2]
-    assert after["postgresql"]["parameters"].pop("wal_keep_size") == s.query(primary, "SHOW max_wal_size")
+    kept = after["postgresql"]["parameters"].pop("wal_keep_size")
+    assert s.query(primary, f"SELECT pg_size_bytes('{kept}') - pg_size_bytes(current_setting('max_wal_size'))") == "0"
     before["postgresql"]["parameters"].pop("wal_keep_size", None)
     assert after == before
+    if layout == "converted":
+        reconfigure_haproxy(s)
     fail_over_to(s, new)
+    if layout == "converted":
+        first_commit(s.proxied, new, clock.now())
 
 
 @scenario(dcs=BOTH_SETUPS)
@@ -278,6 +287,7 @@ def test_dcs_command(s):
 @scenario(**NAMED, addons=(WithTls,))
 def test_dcs_command_with_tls(s):
     use_dcs_command_on_each_host(s)
+    assert_haproxy_config_is_unchanged(s, s.standby())
 
 
 @scenario(dcs=BOTH_SETUPS)

@@ -126,6 +126,19 @@ def install_haproxy(s: "Cluster") -> Program:
     )
 
 
+def print_haproxy_config(node: Node, options: str = "") -> str:
+    """Returns the output of `haproxy-config`, which must have no warning."""
+    done = node.host.shell(f"pg-witness haproxy-config {options}", check=False)
+    assert (done.returncode, done.stderr) == (0, ""), done.stderr
+    return done.stdout
+
+
+def assert_haproxy_config_is_unchanged(s: "Cluster", node: Node, options: str = "") -> None:
+    """Compares the output of `haproxy-config` with the file of `new-cluster`."""
+    generated = (s.generated / "haproxy.cfg").read_text()
+    assert print_haproxy_config(node, options) == generated.replace("new-cluster", "haproxy-config", 1)
+
+
 def _remove_tls(patroni: dict[str, Any]) -> None:
     """Returns the REST API and all connections to Patroni's defaults."""
     patroni.pop("ctl", None)

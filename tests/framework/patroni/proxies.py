@@ -1,6 +1,7 @@
 """HAProxy with the manual's paths, for the runbooks that edit and reload it."""
 
 import os
+import re
 import signal
 from typing import Any
 
@@ -53,3 +54,15 @@ class ProxyRunbook(Runbook):
             self.proxies.reload()
         else:
             super()._systemd(member, command, *arguments)
+
+
+def reconfigure_haproxy(s: Cluster, further_options: str = "") -> str:
+    """Follows the manual, with the options in the present file's first line. Returns the differences that it shows."""
+    book, file = ProxyRunbook(s, "clients.md", "Reconfiguring HAProxy"), s.folder / "haproxy.new"
+    options = re.findall(r"--\w+ \S+[^.\s]", book.run(through=1))
+    book.words |= {"OPTIONS": " ".join([*options, further_options]), "haproxy.new": str(file)}
+    book.run(through=2)
+    file.write_text(file.read_text().replace("/dev/log", "stdout"))
+    differences = book.run(through=3)
+    book.run()
+    return differences

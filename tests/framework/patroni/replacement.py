@@ -8,7 +8,7 @@ from pathlib import Path
 
 from .cluster import Cluster, await_that
 from .host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
-from .installation import prepare_server
+from .installation import HAPROXY_CONFIG, prepare_server, print_haproxy_config
 from .node import Node
 from .services import Host, attempt, await_served, run
 
@@ -43,8 +43,8 @@ def replace(
     if is_moved:
         for member in (survivor, *(it for it in s.members.values() if it not in (survivor, new))):
             run(s, member, f"sh {directory}/update.sh")
-    for edit in re.findall(r"(?m)^    (sed .*)/haproxy/haproxy.cfg$", printed):
-        s.client_host.shell(f"{edit}/haproxy.cfg")
+    if "reconfiguring-haproxy" in printed:
+        s.client_host.install(HAPROXY_CONFIG, print_haproxy_config(survivor).replace("/dev/log", "stdout"))
         s.haproxy.restart()
     await_that(
         lambda: attempt(s, survivor, "pg-witness status").returncode == 0 and s.well(), 150, s.describe, every_s=1

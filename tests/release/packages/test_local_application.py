@@ -65,7 +65,8 @@ def test_django_works_after_the_conversion_a_switchover_reboots_and_the_return(e
         log_in()
         assert "pg2" not in pg1.type("patronictl list")
 
-        d.follow("Local applications", {"pg1": pg1}, {"runuser": f"yes {PASSWORD} | runuser"}, [1, 2], PAGE)
+        words = {"runuser": f"yes {PASSWORD} | runuser", "10.0.2.1": pg2.address}
+        d.follow("Local applications", {"pg1": pg1}, words, [1, 2], PAGE)
         configure(pg1, HOST="127.0.0.1", PORT=5000, PASSWORD=PASSWORD)
         d.follow("Local applications", {"pg1": pg1}, steps=[4], page=PAGE)
         assert "no response" in pg2.type(f"pg_isready -h {pg1.address} -p 5000 || true")

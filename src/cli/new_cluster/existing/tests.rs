@@ -70,7 +70,7 @@ fn cluster(changes: &str) -> NewCluster {
     cluster_with("", changes)
 }
 
-fn cluster_with(options: &str, changes: &str) -> NewCluster {
+pub(in crate::cli::new_cluster) fn cluster_with(options: &str, changes: &str) -> NewCluster {
     converted(options, &facts(changes)).unwrap()
 }
 

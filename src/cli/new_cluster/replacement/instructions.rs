@@ -121,21 +121,14 @@ impl Replacement {
             block(&there, &[format!("sh {UPDATE_SCRIPT}")])
                 + only_if(self.is_of_server(), APPLIANCE_UPDATE),
         ];
-        steps.extend(self.is_of_server().then(|| self.proxies()));
+        if self.is_of_server() {
+            steps.push(format!(
+                "Give your applications and proxies the address {}, or they fail at the next failover.\n\
+                 For each host with HAProxy, follow pg-witness help reconfiguring-haproxy.\n",
+                self.new.address
+            ));
+        }
         steps
-    }
-
-    fn proxies(&self) -> String {
-        let (old, new) = (&self.old.address, &self.new.address);
-        let heading = format!(
-            "Give your applications and proxies the address {new}, or they fail at the next failover.\n\
-             On each host with HAProxy, these commands do that. The reload ends its sessions"
-        );
-        let pattern = old.to_string().replace('.', "\\.");
-        let edit = format!(
-            r"sed -Ei 's/([ @]){pattern}(:[0-9]+ |$)/\1{new}\2/g' /etc/haproxy/haproxy.cfg"
-        );
-        block(&heading, &[edit, "systemctl reload haproxy".into()])
     }
 
     fn new_password(&self) -> String {
