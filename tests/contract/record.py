@@ -32,6 +32,8 @@ FORMS = [
     "env missing.yml", "watch-shutdown missing.yml", "replace-host pg2", "replace-host witness=10.77.0.14",
     "end-readers missing.yml", "install-commit-guard missing.yml", "maintain -c missing.yml",
     "wrap-postgres missing.yml", "cluster-key create", "check-hold missing.yml",
+    "config get missing.yml a --if-exists", "config replace missing.yml a=b --in a", "prepare missing.yml",
+    "create-roles a b --patroni missing.yml",
     "archive-wal missing --pgbackrest-stanza orders --lock-dir missing --patroni missing.yml",
 ]
 OPTIONS = [

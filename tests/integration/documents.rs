@@ -106,17 +106,17 @@ const IMPURE: &[&str] = &[
     "src/cli/new_cluster/key_pair.rs",
     "src/cli/new_cluster/mod.rs",
     "src/cli/new_cluster/replacement/survey.rs",
+    "src/cli/new_cluster/roles.rs",
     "src/cli/new_cluster/script/snapshots.rs",
     "src/cli/new_cluster/this_host.rs",
     "src/config/appliance/card.rs",
     "src/config/replaced.rs",
     "src/config/source/file.rs",
-    "src/config/patroni/migration/mod.rs",
-    "src/config/patroni/ownership.rs",
     "src/config/source/service.rs",
     "src/daemon/",
     "src/disk/",
     "src/driver/",
+    "src/host/",
     "src/interventions/commit_mark/gate.rs",
     "src/interventions/commit_mark/marking.rs",
     "src/interventions/fast_failover/task.rs",
@@ -155,6 +155,7 @@ const IMPURE: &[&str] = &[
     "src/reactor/",
     "src/status/metrics/manual_tests.rs",
     "src/transport/",
+    "src/util/accounts.rs",
     "src/util/bugs.rs",
     "src/util/container.rs",
     "src/util/logging/",
@@ -179,6 +180,10 @@ const PURE: &[&str] = &[
     "src/cli/watch_shutdown/senders.rs",
     "src/disk/format/",
     "src/disk/write_latency.rs",
+    "src/host/document/edits.rs",
+    "src/host/document/value.rs",
+    "src/host/settings/guard/rule.rs",
+    "src/host/settings/sizing/rule.rs",
     "src/transport/low_water.rs",
 ];
 
@@ -251,7 +256,11 @@ fn member_uses_no_clock_or_task() {
 /// The modules that a line of code names behind `crate::`: one, or several in braces.
 fn modules_named(line: &str) -> impl Iterator<Item = &str> {
     line.split("crate::").skip(1).flat_map(|path| {
-        let end = if path.starts_with('{') { '}' } else { ':' };
+        let end = if path.starts_with('{') {
+            ['}'; 2]
+        } else {
+            [':', ')']
+        };
         let named = path.split(end).next().unwrap();
         named.split(|c: char| !c.is_alphanumeric() && c != '_')
     })
@@ -276,6 +285,10 @@ fn module_imports_only_lower_layers() {
         let code = text.lines().filter(|line| !line.trim().starts_with("//"));
         for used in code.flat_map(modules_named) {
             assert!(place(used) >= place(own), "{path} uses {used}");
+            assert!(
+                used != "host" || own == "host" || own == "cli",
+                "{path} uses host"
+            );
         }
     }
 }

@@ -280,7 +280,7 @@ fn catch_up_due(scope: &Scope) -> Option<Note> {
     let kind = ActionKind([
         "catch-up",
         "An earlier version has generated the cluster.",
-        "Patroni reloads its configuration. PostgreSQL keeps running.",
+        "Each server keeps up to max_wal_size more WAL. Nothing restarts.",
     ]);
     let action = kind.action(
         &[&scope.name().to_string()],

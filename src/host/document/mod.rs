@@ -64,7 +64,10 @@ impl Document {
         if after.text.len() > CONFIG_BYTES_MAX {
             return Err(after.place.too_large(CONFIG_BYTES_MAX).into());
         }
-        config::check_edited_json(&before.text, &after.text, &after.place)?;
+        // A file without keys can be Patroni's.
+        if before.has("*") {
+            config::check_edited_json(&before.text, &after.text, &after.place)?;
+        }
         file::rewrite(path, after.text.as_bytes(), None).map(|()| true)
     }
 

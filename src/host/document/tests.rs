@@ -73,6 +73,7 @@ fn refusal_names_the_line_and_the_edit() {
         ("z: 0\na: &x\n  b: 1\nc: *x\n", "set a.b=2", "line 3: an anchor shares this value with another key, so nothing is changed; set a.b to 2 by hand"),
         ("a: &x {b: 1}\nc:\n  d: 1\n  <<: *x\n", "remove c.b", "line 3: an anchor shares"),
         ("a: &x 1\nb: *x\n", "set a=2", "line 1: this layout cannot be edited safely"),
+        ("{a: !!str }", "set b=2", "this layout cannot be edited safely"),
         ("a: 1\n", "set a.b=2", "the key before b is not a section"),
         ("a: [1]\n", "set a.1=2", "the list has no item 1"),
         ("a: 1\n", "add b=2", "that key has no list"),

@@ -21,30 +21,22 @@ pub(super) fn replace(patroni: &PatroniAccess, report: &mut Report) -> Result<()
     let &[max_wal, present] = sizes.as_slice() else {
         return Ok(());
     };
-    let (chosen, wanted) = (
-        sizing::size(&dynamic, WAL_KEEP_SIZE),
-        sizing::wal_keep_size(present, max_wal),
-    );
-    let obstacle = match chosen {
-        Some(size) if size < max_wal => Some("your wal_keep_size is below max_wal_size"),
-        None if sizing::disk(patroni)?.wal_room() < wanted + max_wal => {
-            Some("this disk has too little free space for wal_keep_size")
+    let chosen = sizing::size(&dynamic, WAL_KEEP_SIZE);
+    let size = match sizing::in_place_of_slot(chosen, present, max_wal, sizing::disk(patroni)?) {
+        Ok(size) => size,
+        Err(why) => {
+            let text =
+                format!("the rewind slot, because {why}. See pg-witness help the-rewind-slot.");
+            report.push(Outcome::Kept(text));
+            return Ok(());
         }
-        _ => None,
     };
-    if let Some(why) = obstacle {
-        report.push(Outcome::Kept(format!(
-            "the rewind slot, because {why}. See pg-witness help the-rewind-slot."
-        )));
-        return Ok(());
-    }
     patronictl::edit(|dynamic| {
         if !dynamic.has(WAL_KEEP_SIZE) {
-            dynamic.set(WAL_KEEP_SIZE, format!("{wanted}MB"))?;
+            dynamic.set(WAL_KEEP_SIZE, format!("{size}MB"))?;
         }
         Ok(dynamic.remove(&slot)?)
     })?;
-    let size = chosen.unwrap_or(wanted);
     report.push(Outcome::Changed(format!(
         "a wal_keep_size of {size} MB replaces the rewind slot."
     )));

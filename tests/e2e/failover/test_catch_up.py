@@ -1,15 +1,14 @@
-"""The package's catch-up script on clusters that version 0.9.0 has generated or converted, while clients write."""
+"""The package's catch-up script on clusters that the previous release has generated or converted, while clients write."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 
-import yaml
 from contract import built
-from contract.releases import OLDEST_UPGRADABLE
 from framework import clock, paths
 from framework.patroni import layouts
-from framework.patroni.administration import README, Clients, await_status, cut_power, shell
+from framework.patroni.administration import README, Clients, await_status, cut_power, shell, sql
+from framework.patroni.cluster import await_that
 from framework.patroni.host import PATRONI_CONFIG
 from framework.patroni.options import LIGHT
 from framework.patroni.runbook import Runbook
@@ -19,7 +18,7 @@ from kit import deb
 
 from .test_hold import await_hold, discard, force_outdated_standby
 from .test_mark import accept_loss
-from .test_rolling_upgrade import ORDER, OldestRelease, PreviousRelease, change_to, fail_over_early
+from .test_rolling_upgrade import ORDER, PREVIOUS, PreviousRelease, change_to, fail_over_early
 from .test_tablespaces import assert_standby_needs_its_volume, create_tablespace
 
 DIRECTORY = "/usr/share/pg-witness"
@@ -84,26 +83,31 @@ def assert_refused(node, words):
     assert done.returncode == 1 and words in done.stderr and node.config.read_text() == before, done
 
 
-@scenario(**{**README, "addons": (Clients, OldestRelease)})
+def await_slot_replaced(s, size):
+    parameters = dynamic(s)["postgresql"]["parameters"]
+    assert parameters["wal_keep_size"] == size and not dynamic(s)["slots"]
+    query = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'pgwitness_rewind'"
+    await_that(lambda: all(sql(it, query) == "0" for it in s.nodes.values()), 30, s.describe)
+    assert {sql(it, "SELECT count(*) FROM pg_settings WHERE pending_restart") for it in s.nodes.values()} == {"0"}
+
+
+@scenario(**{**README, "addons": (Clients, PreviousRelease)})
 def test_generated_cluster_catches_up_without_a_restart_and_survives_a_downgrade(s):
     primary, standby = upgrade(s)
-    began, before = clock.now(), postmasters(s)
-    (command,) = [it["command"] for it in offers(cluster(s), advice=True)]
+    began, before, senders = clock.now(), postmasters(s), sql(primary, "SHOW max_wal_senders")
+    (command,) = [it["command"] for it in offers(cluster(s), advice=True) if "catch-up" in it["command"]]
     assert command == SCRIPT
-    catch_up(standby)
+    assert "Kept" not in catch_up(standby)
     await_due(s, primary.name)
     Runbook(s, "upgrading.md", "The catch-up script").run()
     await_due(s, None)
+    await_slot_replaced(s, "1024MB")
     assert_repeatable(s)
     assert_undisturbed(s, primary, began)
     assert postmasters(s) == before and all(map(s.has_commit_guard, s.nodes.values()))
-    assert "wal_keep_size" in dynamic(s)["postgresql"]["parameters"] and not dynamic(s).get("slots")
-    for tool in ("pg_basebackup", "pg_rewind"):
-        path = paths.POSTGRES_BIN / standby.settings()["postgresql"]["bin_name"][tool]
-        assert "keepalives_count" in shell(standby, f"cat /etc/patroni/{tool}")
-        assert "PostgreSQL" in shell(standby, f"{path} --version")
+    assert "max_wal_senders" not in dynamic(s)["postgresql"]["parameters"] and senders == "10"
 
-    change_to(s, built.program(OLDEST_UPGRADABLE), ORDER)
+    change_to(s, built.program(PREVIOUS), ORDER)
     create_tablespace(s)
     assert_standby_needs_its_volume(s)
     fail_over_early(s)
@@ -114,7 +118,6 @@ def test_generated_cluster_catches_up_without_a_restart_and_survives_a_downgrade
 def test_cluster_of_the_previous_release_gets_the_wrappers_that_hold_a_server(s):
     for node in upgrade(s):
         assert "Kept" not in catch_up(node)
-    assert_repeatable(s)
     held = force_outdated_standby(s)
     s.application.await_writes(5)
     accept_loss(s)
@@ -125,69 +128,68 @@ def test_cluster_of_the_previous_release_gets_the_wrappers_that_hold_a_server(s)
     discard(s, held)
 
 
-@scenario(**LIGHT, fast_failover=True, stall_failover=True, addons=(OldestRelease,), formed=False)
-def test_converted_cluster_gets_the_wrapper_despite_interruptions(s):
-    """Version 0.9.0 gave no wrapper to a server with one address in `listen` and its own settings for memory."""
-    for node in s.nodes.values():
-        node.host.shell("rm /etc/patroni/memory.conf /etc/patroni/postgres")
-    layouts.start_converted(s)
-    primary, standby = upgrade(s)
-    assert not any("postgres" in it.settings()["postgresql"]["bin_name"] for it in s.nodes.values())
+@scenario(**LIGHT, fast_failover=True, stall_failover=True, addons=(PreviousRelease,), formed=False)
+def test_converted_cluster_catches_up_despite_interruptions(s):
+    layouts.start_converted(s, paths.POSTGRES_BIN, "max_wal_size = 1500MB")
+    primary, _ = upgrade(s)
     began, before, settings = clock.now(), postmasters(s), dynamic(s)["postgresql"]
-    shell(standby, "mkdir /var/lib/interrupting")
-    for name in ("cp", "mv", "pg-witness", "patronictl", "runuser"):
-        standby.host.install(f"/var/lib/interrupting/{name}", INTERRUPTER, mode="755")
+    shell(primary, "mkdir /var/lib/interrupting")
+    for name in ("pg-witness", "patronictl", "runuser"):
+        primary.host.install(f"/var/lib/interrupting/{name}", INTERRUPTER, mode="755")
     for number in count():
-        done = standby.host.shell(f"PATH=/var/lib/interrupting:$PATH setsid --fork --wait {SCRIPT}", check=False)
+        done = primary.host.shell(f"PATH=/var/lib/interrupting:$PATH setsid --fork --wait {SCRIPT}", check=False)
         if done.returncode == 0:
             break
         assert number < 50 and "catch-up.sh:" not in done.stderr, done
     assert number > 5
     with ThreadPoolExecutor() as pool:
-        assert "Note" not in "".join(pool.map(catch_up, s.nodes.values()))
+        assert "Kept" not in "".join(pool.map(catch_up, s.nodes.values()))
     await_due(s, None)
+    await_slot_replaced(s, "1500MB")
     assert_repeatable(s)
     assert_undisturbed(s, primary, began)
-    settings["parameters"]["pg_witness.commit_guard"] = "on"
+    settings["parameters"]["wal_keep_size"] = "1500MB"
     assert postmasters(s) == before and dynamic(s)["postgresql"] == settings
     assert all(map(s.has_commit_guard, s.nodes.values()))
-    assert shell(standby, f"stat -c %U:%a {PATRONI_CONFIG}") == "postgres:600"
-
-    create_tablespace(s)
-    assert_standby_needs_its_volume(s)
     cut_power(s)
 
 
-@scenario(**LIGHT, addons=(OldestRelease,))
+@scenario(**LIGHT, addons=(PreviousRelease,))
 def test_operators_settings_are_kept_and_earlier_steps_are_required(s):
     primary, standby = upgrade(s)
     assert "not on the witness" in s.witness.host.shell(f"sh {s.folder}/package{DIRECTORY}/catch-up.sh", False).stderr
-    standby.update("postgresql", bin_name={"postgres": "postgres"})
-    standby.update("restapi", thread_pool_size=20, request_queue_size=30)
+    shell(standby, f"pg-witness config remove {PATRONI_CONFIG} postgresql.bin_name; rm /etc/patroni/pg_*")
     before = standby.config.read_text()
-    assert "Kept: your bin_name" in catch_up(standby) and standby.config.read_text() == before
+    assert "Kept: bin_name" in catch_up(standby) and standby.config.read_text() == before
+    Runbook(s, "manual-setup.md", "Adding the wrappers").run()
+    assert shell(standby, "cksum /etc/patroni/p*") == shell(primary, "cksum /etc/patroni/p*")
+    assert standby.settings()["postgresql"]["bin_name"] == primary.settings()["postgresql"]["bin_name"]
 
-    settings = standby.settings()
-    del settings["postgresql"]["bin_name"]
-    standby.config.write_text(yaml.safe_dump(settings, indent=4, line_break="\r\n"))
-    shell(standby, "echo 'host app app 192.0.2.1/32 md5' >> $PGCONF/pg_hba.conf")
-    assert_refused(standby, "192.0.2.1/32")
-    shell(standby, "sed -i '$d' $PGCONF/pg_hba.conf")
-    standby.host.install("/etc/patroni/pg_rewind", "own")
-    printed = catch_up(standby)
-    assert "Changed: bin_name" in printed and "Kept: your own pg_rewind" in printed
-    assert set(standby.settings()["postgresql"]["bin_name"]) == {"postgres", "pg_basebackup"}
+    primary.host.install("/etc/patroni/pg_rewind", "own")
+    s.apply({"postgresql": {"parameters": {"max_wal_size": "6GB"}}})
+    await_that(lambda: sql(primary, "SHOW max_wal_size") == "6GB", 30, s.describe)
+    printed = catch_up(primary)
+    assert "Kept: your own /etc/patroni/pg_rewind" in printed and "too little free space" in printed
+    assert shell(primary, "cat /etc/patroni/pg_rewind") == "own"
+    shell(primary, "rm /etc/patroni/pg_rewind")
+    s.apply({"postgresql": {"parameters": {"max_wal_size": "1GB", "wal_keep_size": "200MB"}}})
+    await_that(lambda: sql(primary, "SHOW max_wal_size") == "1GB", 30, s.describe)
+    assert "your wal_keep_size is below" in catch_up(primary) and dynamic(s)["slots"]
+    s.apply({"postgresql": {"parameters": {"wal_keep_size": "2GB"}}})
+    assert "Kept" not in catch_up(primary)
+    await_slot_replaced(s, "2GB")
 
-    # This is the record of a cluster that version 0.8.0 has generated.
-    s.apply({"pg_witness_catch_up": {"generated": 1, "primary": None, "servers": None}})
-    await_status(s, "script of version 0.9.0, .* has yet to run on pg1 and pg2", options="-v")
-    deb_files = built.source(OLDEST_UPGRADABLE) / "src"
+    # This is the record of a cluster that version 0.9.0 has generated.
+    s.apply({"pg_witness_catch_up": {"generated": 2, "primary": None, "servers": None}})
+    await_status(s, "script of version 0.10.0, .* has yet to run on pg1 and pg2", options="-v")
+    sources = built.source(PREVIOUS) / "src"
     for node in (primary, standby):
-        assert_refused(node, "package of version 0.9.0")
+        assert_refused(node, "package of version 0.10.0")
         shell(
             node,
-            f"mkdir /var/lib/old; cp {deb_files}/cli/new_cluster/script/*.s* {deb_files}/probe/*.sql /var/lib/old\n"
+            f"mkdir /var/lib/old; cp {sources}/cli/new_cluster/script/*.s* {sources}/probe/*.sql /var/lib/old\n"
             "sh /var/lib/old/catch-up.sh",
         )
         catch_up(node)
     await_due(s, None)
+    assert not dynamic(s)["slots"]

@@ -10,6 +10,8 @@ import time
 
 import pytest
 import yaml
+from contract import built
+from contract.releases import LATEST
 from framework.network import Network
 from framework.paths import POSTGRES_BIN, ROOT
 from framework.patroni.host import Host, with_memory
@@ -51,6 +53,11 @@ def lines_of(host, options, pattern, name="pg1"):
     return "\n".join(["set -eu", f"cd {ORDERS}/{name}", ". ./functions.sh", *lines])
 
 
+def prepare(host, steps, options=""):
+    """Returns a command that applies only these steps to a generated file."""
+    return lines_of(host, options, "^pg-witness prepare patroni.yml$") + f" {steps}"
+
+
 def run(host, script):
     done = host.shell(script, check=False)
     assert done.returncode == 0, done
@@ -86,14 +93,14 @@ KEEPALIVE = "/proc/sys/net/ipv4/tcp_keepalive_"
 @pytest.mark.parametrize(
     ("preparation", "expected", "printed"),
     [
-        ("true", "30 10 3", ""),
+        ("true", "30 10 3", "Changed"),
         (f"echo 600 > {KEEPALIVE}time", "600 10 3", "Kept"),
         ("echo ' net/ipv4/tcp_keepalive_probes = 9' > /etc/sysctl.d/01-own.conf", "30 10 9", "Kept"),
         ("mount -o bind,ro /proc/sys /proc/sys", "7200 75 9", "Note"),
     ],
 )
 def test_keepalive_is_shortened_unless_the_operator_has_chosen(host, preparation, expected, printed):
-    script = lines_of(host, "", "^shorten_keepalive")
+    script = prepare(host, "kernel")
     run(host, f"rm -f /etc/sysctl.conf /etc/sysctl.d/*; {preparation}")
     assert run(host, script).partition(":")[0] == printed
     run(host, script)
@@ -104,7 +111,7 @@ def test_keepalive_is_shortened_unless_the_operator_has_chosen(host, preparation
 
 
 def test_manual_has_the_settings_for_a_link_that_flaps(host):
-    run(host, lines_of(host, "", "_neighbors"))
+    run(host, prepare(host, "kernel"))
     saved = run(host, "grep -v '^#' /etc/sysctl.d/10-patroni-neighbors.conf").split()
     manual = (ROOT / "src/manual/manual-setup.md").read_text()
     assert len(saved) == 6 and all(f"    {it}\n" in manual for it in saved)
@@ -115,7 +122,7 @@ def test_manual_has_the_settings_for_a_link_that_flaps(host):
 @pytest.mark.parametrize("unplugged_s", [2.2, 7.2])
 def test_connection_resumes_as_soon_as_the_link_returns(host, network, unplugged_s):
     """By default, the next ARP request is due 0.8 s later. TCP's next retransmission is due 1 s and 6 s later."""
-    run(host, lines_of(host, "", "_neighbors"))
+    run(host, prepare(host, "kernel"))
     peer = network.machine("pg2", 12)
     with (
         peer.do(lambda: socket.create_server(("", 5432))) as listener,
@@ -137,19 +144,44 @@ def test_connection_resumes_as_soon_as_the_link_returns(host, network, unplugged
         "\ufeffpostgresql:\r\n    # é\r\n    listen: localhost,10.0.0.1:5432\r\n",
         "postgresql:\n  bin_name:\n    initdb: x\n  listen: 'localhost, 10.0.0.1'\n",
         '{"postgresql": {"listen": "10.0.0.1", "bin_name": {"initdb": "x"}}}',
+        "defaults: &shared\n  bin_name: {initdb: x}\npostgresql:\n  <<: *shared\n",
+        "defaults: &shared\n  listen: 10.0.0.1\npostgresql: *shared # é\n",
+        "postgresql: &shared\n  listen: 10.0.0.1\nother: *shared\nmerged: {<<: *shared, a: 1}\n",
+        "postgresql:\n  bin_name:\n  pre_promote: |+\n    true\n\n",
     ],
 )
 def test_wrapper_is_named_in_any_layout(host, text):
-    script, file = lines_of(host, "", "^wrap_postgres"), host.path(f"{ORDERS}/pg1/patroni.yml")
-    run(host, script)
+    script, file = prepare(host, "bin-name"), host.path(f"{ORDERS}/pg1/patroni.yml")
+    run(host, f"{script} wrappers")
     file.write_bytes(text.encode())
-    for _ in range(2):
-        run(host, script.replace("wrap_postgres", "name_wrapper postgres"))
-    edited, expected = file.read_bytes().decode(), yaml.safe_load(text)
-    (wrapper,) = re.findall(r"[./]+/etc/patroni/postgres", edited)
-    expected["postgresql"].setdefault("bin_name", {})["postgres"] = wrapper
-    assert yaml.safe_load(edited) == expected and set(text.splitlines()[1:]) <= set(edited.splitlines())
-    assert "PostgreSQL" in run(host, f"{POSTGRES_BIN}/{wrapper} --version")
+    assert "Changed" in run(host, script) and not run(host, script)
+    edited, before = yaml.safe_load(file.read_bytes())["postgresql"], yaml.safe_load(text)["postgresql"]
+    names, own = edited.pop("bin_name"), before.pop("bin_name", None) or {}
+    assert edited == before and own.items() <= names.items() and ("é" in file.read_text()) == ("é" in text)
+    for tool in ("postgres", "pg_rewind", "pg_basebackup"):
+        assert "PostgreSQL" in run(host, f"{POSTGRES_BIN}/{names[tool]} --version")
+
+
+def test_commands_of_the_previous_manual_install_the_same_files(host):
+    """Its page for other systems calls the functions of the script."""
+    page = (built.source(LATEST) / "src/manual/getting-started.md").read_text()
+    commands = re.findall(r"(?m)^ +(sh -ec '\. \./functions.*)", page)
+    resize = re.findall(
+        r"sh -ec .*resize_memory'", (built.source(LATEST) / "src/manual/everyday-changes.md").read_text()
+    )
+    host.shell(f"mkdir /usr/share/pg-witness; cp {ROOT}/src/cli/new_cluster/script/*.sh /usr/share/pg-witness")
+    results = []
+    for lines in ([*commands, *resize], ["pg-witness prepare patroni.yml memory", "pg-witness prepare patroni.yml"]):
+        script = (
+            lines_of(host, "", "^set -eu")
+            + "\nrm -f /etc/patroni/* /etc/sysctl.d/*; cp patroni.yml /etc/patroni/config.yml\n"
+        )
+        run(host, script + "\n".join(lines))
+        text = run(
+            host, f"rm /etc/patroni/config.yml; cksum /etc/patroni/* /etc/sysctl.d/*; cat {ORDERS}/pg1/patroni.yml"
+        )
+        results.append(re.sub(r"password: .*|SCRAM.*", "", text))
+    assert len(commands + resize) == 4 and results[0] == results[1]
 
 
 def test_running_server_whose_address_is_only_routed_is_exempted(host):
@@ -198,14 +230,14 @@ def test_busy_apt_is_awaited(host, tmp_path, lock, user):
 @pytest.mark.parametrize(
     ("memory_mb", "limit_mb", "disk_gb", "expected"),
     [
-        (1024, None, 10, "128MB 768MB 64MB 115 1GB"),
-        (16384, None, 40, "3968MB 12288MB 1024MB 515 2GB"),
-        (16384, 4096, 40, "896MB 3072MB 256MB 143 2GB"),
-        (1 << 20, None, 9000, "8192MB 786432MB 1024MB 515 4GB"),
+        (1024, None, 10, "128MB 768MB 64MB 115 1GB 1GB 2560MB"),
+        (16384, None, 40, "3968MB 12288MB 1024MB 515 2GB 2GB 10240MB"),
+        (16384, 4096, 40, "896MB 3072MB 256MB 143 2GB 2GB 10240MB"),
+        (1 << 20, None, 9000, "8192MB 786432MB 1024MB 515 4GB 4GB 2304000MB"),
     ],
 )
 def test_server_is_sized_by_its_memory_its_cgroup_and_its_disk(host, memory_mb, limit_mb, disk_gb, expected):
-    script = lines_of(host, "--postgresql 17", r"sizing\.sh|size_memory|size_cluster")
+    script = lines_of(host, "--postgresql 17", "^pg-witness prepare")
     limit = limit_mb << 20 if limit_mb else "max"
     run(
         host,
@@ -218,6 +250,42 @@ def test_server_is_sized_by_its_memory_its_cgroup_and_its_disk(host, memory_mb, 
     sized = file.read_text()
     run(host, script)
     assert file.read_text() == sized
+
+
+def test_edited_values_stay(host):
+    script, file = lines_of(host, "", "^pg-witness prepare"), host.path(f"{ORDERS}/pg1/patroni.yml")
+    file.write_text(file.read_text().replace("max_slot_wal_keep_size: 4GB", "max_slot_wal_keep_size: 77GB"))
+    run(host, f"pg-witness config set {ORDERS}/pg1/patroni.yml postgresql.bin_name.pg_rewind=own")
+    host.install("/etc/patroni/pg_basebackup", "own")
+    assert run(host, script).count("Kept: your") == 2
+    assert "size: 77GB" in file.read_text() and "pg_rewind: own" in file.read_text()
+    assert host.path("/etc/patroni/pg_basebackup").read_text() == "own"
+
+
+def test_installed_file_is_recognized_in_utf_16(host):
+    script = lines_of(host, "", "^set -eu") + "\nis_installed"
+    text = host.path(f"{ORDERS}/pg1/pg-witness.json").read_text()
+    for saved, status in ((text, 0), (re.sub("[0-9a-f]{32}", "other", text), 1)):
+        host.path("/etc/pg-witness/config").write_bytes(saved.encode("utf-16"))
+        assert host.shell(script, check=False).returncode == status
+
+
+def test_older_binary_is_refused_before_a_change(host):
+    script = lines_of(host, "", "^require_editor")
+    run(host, script)
+    host.path("/usr/local/bin/pg-witness").write_bytes(built.program(LATEST).read_bytes())
+    assert "upgrade it first" in host.shell(script, check=False).stderr
+
+
+def test_added_site_reports_tls_that_differs_from_the_shared_settings(host):
+    prelude = lines_of(host, "", "^set -eu", "witness")
+    script = """
+        . ./site.sh; report() { report_shared_tls "$1" | cut -d ' ' -f 4-6 | grep . || echo same; }
+        echo '{}' > /etc/pg-witness/config; report false; report true
+        echo '{"probe": {"sslrootcert": "shared.crt"}}' > /etc/pg-witness/config; report false
+        echo first > shared.crt; echo second > ca.crt; report true
+        cat ca.crt >> shared.crt; report true"""
+    assert run(host, prelude + script) == "same\nhas --tls, but\nlacks --tls, but\nhas a CA\nsame\n"
 
 
 def test_copy_of_another_installed_host_is_refused(host):

@@ -1,7 +1,5 @@
 """Servers of different sizes in one cluster. `test_server_scripts.py` has the table of sizes."""
 
-from pathlib import Path
-
 from framework.patroni import replacement, services
 from framework.patroni.administration import PAGE, README, Clients, await_redundancy, cut_power, sql, status
 from framework.patroni.cluster import await_that
@@ -9,7 +7,6 @@ from framework.patroni.host import with_memory
 from framework.patroni.options import Addon
 from framework.patroni.runbook import blocks
 from framework.patroni.scenario import scenario
-from kit import deb
 
 MEMORY_MB = {"pg1": 16384, "pg2": 1024}
 BUFFERS = {"pg1": "3968MB", "pg2": "128MB"}
@@ -42,7 +39,7 @@ def test_each_server_keeps_its_size_through_failovers_and_new_copies(s):
 
     # The second disk is too small for the limits of the first.
     s.apply({"postgresql": {"parameters": {"max_slot_wal_keep_size": "900GB"}}})
-    check = f"cd {s.generated}/pg2; . ./functions.sh; . ./sizing.sh; check_disk /var/lib"
+    check = f"cd {s.generated}/pg2; . ./functions.sh; check_disk"
     warning, remedy = s.nodes["pg2"].host.shell(check).stderr.splitlines()
     s.nodes["pg2"].host.shell(remedy)
     assert warning.startswith("Warning:") and not s.nodes["pg2"].host.shell(check).stderr
@@ -68,8 +65,6 @@ def test_successor_and_resized_host_get_their_own_size(s):
     assert sql(new, "SHOW shared_buffers") == "128MB" and not list(directory.glob("*/*.tar"))
 
     new.host.shell(with_memory(4608, "/var/lib/more"))
-    for source in (*deb.CATCH_UP, *deb.SCRIPTS):
-        new.host.install(f"/var/lib/{Path(source).name}", (deb.ROOT / source).read_text())
     for block in blocks(PAGE, "Resizing a host"):
-        services.run(s, new, " && ".join(block.lines).replace("/usr/share/pg-witness", "/var/lib"))
+        services.run(s, new, " && ".join(block.lines))
     assert sql(new, "SHOW shared_buffers") == "1GB"

@@ -26,11 +26,11 @@ pub struct Span {
     pub children: Vec<Span>,
 }
 
-/// Returns the span of the document. Another parser must have limited the depth of `text`.
+/// Returns the span of the document, unless no edit of it is safe. Another parser must have limited the depth of `text`.
 pub fn outline(text: &str) -> Option<Span> {
     let offset = |rest: &str| text.len() - rest.len();
     let (mut open, mut root, mut last_end) = (Vec::<Span>::new(), None, 0);
-    let parsed = parser::parse(text, &mut |event, _, [from, rest]| {
+    let parsed = parser::parse(text, &mut |event, properties, [from, rest]| {
         let written = from.strip_suffix(rest).unwrap_or_default().trim_ascii_end();
         let leaf = |style| Span {
             bytes: offset(from)..offset(from) + written.len(),
@@ -39,6 +39,12 @@ pub fn outline(text: &str) -> Option<Span> {
         };
         let mut span = match event {
             YamlEvent::Alias(_) => leaf(Style::Alias),
+            // PyYAML would read a comma directly after the tag of an omitted value as a part of that tag.
+            YamlEvent::Scalar { text, is_plain }
+                if is_plain && text.is_empty() && properties.tag.is_some() =>
+            {
+                return Err(String::new());
+            }
             YamlEvent::Scalar { text, .. } => leaf(Style::Scalar(text.as_str().into())),
             YamlEvent::Sequence | YamlEvent::Mapping => {
                 let is_nested = open.last().is_some_and(|it| it.style == Style::Flow);

@@ -9,7 +9,7 @@ use crate::Global;
 use crate::libc::{self, RTLD_DEFAULT};
 
 /// Before you add a version, compare its headers with this file and `logical/server.rs`.
-/// `src/cli/commit_guard` and the wrapper of postgres have the same range.
+/// `src/host/settings/guard` and the wrapper of postgres have the same range.
 const TESTED_VERSIONS: RangeInclusive<c_int> = 14..=19;
 
 /// The values of `XactEvent`.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-pub(super) use self::rule::{Disk, size};
+pub(super) use self::rule::{Disk, in_place_of_slot, size};
 pub use self::rule::{
     RESERVED_CONNECTIONS, UNSIZED_CONNECTIONS, UNSIZED_SLOT_LIMIT, UNSIZED_WAL_KEEP, wal_keep_size,
 };

@@ -32,7 +32,7 @@ pub struct Disk {
 
 impl Disk {
     /// Returns the size to which the WAL can grow, with a quarter of the free space to spare.
-    pub fn wal_room(self) -> i64 {
+    fn wal_room(self) -> i64 {
         self.wal.map_or(self.size, |it| it + self.free * 3 / 4)
     }
 
@@ -49,6 +49,25 @@ impl Disk {
 /// Returns the `wal_keep_size` with which `pg_rewind` finds the last common checkpoint.
 pub fn wal_keep_size(present: i64, max_wal_size: i64) -> i64 {
     present.max(max_wal_size)
+}
+
+/// Returns the `wal_keep_size` that can replace the rewind slot, or the reason why the slot must stay. `chosen` is
+/// the value in the dynamic configuration, and `present` the one in effect.
+pub fn in_place_of_slot(
+    chosen: Option<i64>,
+    present: i64,
+    max_wal: i64,
+    disk: Disk,
+) -> Result<i64, &'static str> {
+    let wanted = wal_keep_size(present, max_wal);
+    match chosen {
+        Some(size) if size < max_wal => Err("your wal_keep_size is below max_wal_size"),
+        Some(size) => Ok(size),
+        None if disk.wal_room() < wanted + max_wal => {
+            Err("this disk has too little free space for wal_keep_size")
+        }
+        None => Ok(wanted),
+    }
 }
 
 /// Returns the lines of the memory file.
