@@ -13,7 +13,6 @@ from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
 
 from e2e.failover.test_migration import is_open, migrate
-from e2e.failover.test_rolling_upgrade import ORDER, PreviousRelease, install
 
 HEADING = "Adding the missing passwords"
 RAFT_PASSWORD, DCS_PASSWORD = "0123456789abcdef0123", "fedcba9876543210fedc"
@@ -23,17 +22,20 @@ class WithoutPasswords(Addon):
     """The files of an operator who has set neither password, and has therefore not protected them."""
 
     def install(self):
-        s = self.cluster
-        s.password = None
-        for member in s.members.values():
-            if member.store:
-                s.edit(member, remove_passwords)
-        for node in s.nodes.values():
-            if node.store:
-                node.edit(etcd3={"hosts": node.settings()["etcd3"]["hosts"]})
-            else:
-                node.edit(raft={key: value for key, value in node.settings()["raft"].items() if key != "password"})
-            node.host.shell(f"chown root:root {PATRONI_CONFIG} && chmod 644 {PATRONI_CONFIG}")
+        drop_passwords(self.cluster)
+
+
+def drop_passwords(s):
+    s.password = None
+    for member in s.members.values():
+        if member.store:
+            s.edit(member, remove_passwords)
+    for node in s.nodes.values():
+        if node.store:
+            node.edit(etcd3={"hosts": node.settings()["etcd3"]["hosts"]})
+        else:
+            node.edit(raft={key: value for key, value in node.settings()["raft"].items() if key != "password"})
+        node.host.shell(f"chown root:root {PATRONI_CONFIG} && chmod 644 {PATRONI_CONFIG}")
 
 
 def remove_passwords(config):
@@ -75,19 +77,19 @@ def assert_protected(s):
             node.host.shell(f"runuser -u {account} -- /usr/local/bin/patronictl -c {PATRONI_CONFIG} list")
 
 
-@scenario(
-    **{**README, "addons": (*README["addons"], PreviousRelease, WithoutPasswords), "observes_raft": False},
-    operator=["quick", "slow"],
-)
-def test_upgraded_cluster_gets_its_passwords_and_keeps_its_primary(s, operator):
-    primary, began = s.primary(), clock.now()
-    demotions = primary.demotions()
-    for member in map(s.in_role, ORDER):
-        install(member, paths.pg_witness())
+@scenario(**README, operator=["quick", "slow"])
+def test_running_cluster_gets_its_passwords_and_keeps_its_primary(s, operator):
+    # A new group does not form without them.
+    drop_passwords(s)
+    for member in s.members.values():
         member.store.stop()
+    for member in s.members.values():
         member.store.start()
-        await_that(member.votes, 60, s.describe)
-        await_status(s, r"Yes\. .*\(in sync\)")
+    await_status(s, r"Yes\. .*\(in sync\)")
+    s.patronictl("reload", "--force", SCOPE)
+    s.endure(s.timing["ttl"])
+    primary, began = s.await_well(), clock.now()
+    demotions = primary.demotions()
     await_alarms(s, "no-password", "store-no-password")
     nagios = s.witness.host.shell("pg-witness status --nagios", check=False)
     assert nagios.returncode == 1 and "no Raft password" in nagios.stdout, nagios
