@@ -160,7 +160,7 @@ fn read_secret(key: &str) -> Result<Zeroizing<String>, String> {
     let input = io::stdin();
     let terminal = tcgetattr(&input).ok().filter(|_| input.is_terminal());
     if let Some(mut hidden) = terminal.clone() {
-        hidden.local_modes = hidden.local_modes - LocalModes::ECHO | LocalModes::ECHONL;
+        hidden.local_modes = (hidden.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
         let _ = tcsetattr(&input, OptionalActions::Now, &hidden);
         let _ = write!(io::stderr(), "{}: ", escaped(key));
     }

@@ -58,7 +58,7 @@ add_stage() {
         --benchmarks) need :machines :drivers etcd3 rival ;;
         production)
             need :clusters :drivers :dnf
-            packages+=(pgbackrest keepalived ufw golang-go golang-github-jackc-pgx-v4-dev golang-github-lib-pq-dev)
+            packages+=(pgbackrest ufw golang-go golang-github-jackc-pgx-v4-dev golang-github-lib-pq-dev)
             ;;
         eyes)
             need :clusters :status :npm

@@ -42,7 +42,7 @@ enum Action {
 
 pub(super) fn main(args: &KeyArgs) -> Result<(), Failure> {
     let result = Server::open().and_then(|server| {
-        require_key()?;
+        require_key(&patronictl::dynamic()?)?;
         match args.action {
             Action::Create => create(&server),
             Action::Install => install(server),
@@ -51,15 +51,12 @@ pub(super) fn main(args: &KeyArgs) -> Result<(), Failure> {
     result.map_err(|why| Failure::Failed(Vec::from_iter(why.lines().map(escaped)).join("\n")))
 }
 
-/// Version 0.10.0 writes this file in the last stage of a cluster's first key.
-fn require_key() -> Result<(), String> {
-    if Path::new(CURRENT.certificate).exists() {
+/// Fails unless the cluster has its key. The file alone is no proof, because the installation of a first key can have been interrupted.
+fn require_key(dynamic: &Document) -> Result<(), String> {
+    if Path::new(CURRENT.certificate).exists() && !progress::lacks_key(dynamic) {
         return Ok(());
     }
-    Err(format!(
-        "this host has no key to change, because it lacks {}. First secure the cluster with version 0.10.0; see pg-witness help upgrading",
-        CURRENT.certificate
-    ))
+    Err("this host has no key to change. First secure the cluster with version 0.10.0; see pg-witness help upgrading".into())
 }
 
 fn create(server: &Server) -> Result<(), String> {

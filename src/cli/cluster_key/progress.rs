@@ -1,8 +1,8 @@
 //! Decides how far a member may go with a new key, from the stages that the others have recorded. Pure.
 
-use crate::host::Document;
-use crate::patroni::settings::catch_up::{KEY, NEXT_KEY, SECTION};
-use crate::util::json;
+use crate::host::{Document, value};
+use crate::patroni::settings::catch_up::{CatchUpRuns, KEY, NEXT_KEY, SECTION};
+use crate::util::json::{self, Object};
 
 /// A member is at most one stage ahead of every other, so each accepts what the others present.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,6 +42,14 @@ impl Member {
         };
         (0..).map_while(member).collect()
     }
+}
+
+/// Returns `true` if the cluster is from before version 0.10.0, and that version has not finished to secure it.
+pub(super) fn lacks_key(dynamic: &Document) -> bool {
+    let json = dynamic.get("").map(value::flow).unwrap_or_default();
+    let runs =
+        Object::parse(&json).and_then(|it| CatchUpRuns::read(&it, &it.object("postgresql")?));
+    runs.is_some_and(|it| it.lacks_key)
 }
 
 /// The record of one key in the dynamic configuration.

@@ -183,3 +183,20 @@ fn line_that_a_reload_would_remove_is_found() {
     assert_eq!(records::unlisted(text, &["local a", "host b "]), None);
     assert_eq!(records::unlisted(text, &[]), None);
 }
+
+#[test]
+fn interrupted_first_key_is_no_key() {
+    let map = "postgresql: {pg_ident: [patroni_local postgres replicator]}\npg_witness_catch_up:";
+    for (dynamic, lacks) in [
+        (
+            format!("{map} {{generated: 2, next_key: {{a: 3 f}}}}"),
+            true,
+        ),
+        (format!("{map} {{generated: 2, key: f}}"), false),
+        (format!("{map} {{generated: 5}}"), false),
+        ("postgresql: {use_pg_rewind: true}".into(), false),
+    ] {
+        let document = Document::parse("dynamic", &dynamic).unwrap();
+        assert_eq!(super::progress::lacks_key(&document), lacks, "{dynamic}");
+    }
+}

@@ -43,7 +43,7 @@ pub struct CatchUpRuns {
 
 impl CatchUpRuns {
     /// Returns `None` if the cluster lacks the map that `new-cluster` has written since version 0.7.0.
-    pub(in crate::patroni) fn read(config: &Object<'_>, postgresql: &Object<'_>) -> Option<Self> {
+    pub(crate) fn read(config: &Object<'_>, postgresql: &Object<'_>) -> Option<Self> {
         postgresql.strings_with("pg_ident", IDENT_MAP).next()?;
         let section = config.object(SECTION).unwrap_or_default();
         let servers = section.object("servers").unwrap_or_default();

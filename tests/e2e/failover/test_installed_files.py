@@ -111,7 +111,7 @@ def test_each_difference_from_the_previous_release_is_explained(s):
         assert {it for it in old if old[it] != mixed[it]} == {"/etc/patroni/postgres", "/etc/patroni/commit-guard.so"}
 
     for node in s.nodes.values():
-        node.host.shell("mkdir /var/lib/pgsql")
+        node.host.shell("install -d -o postgres /var/lib/pgsql")
     compare(s.nodes["pg1"].host, f"new-cluster {SCOPE} {hosts}", {"new": "pg1"})
     first = layouts.start_single_server(s, paths.POSTGRES_BIN)
     compare(first.host, f"new-cluster {SCOPE} {hosts} --existing", {"converted": "pg1", "standby": "pg2"})

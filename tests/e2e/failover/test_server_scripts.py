@@ -270,6 +270,27 @@ def test_installed_file_is_recognized_in_utf_16(host):
         assert host.shell(script, check=False).returncode == status
 
 
+def test_binary_of_a_container_edits_the_files_of_its_host(host):
+    """A process that waits for its input stands in for the container."""
+    script = lines_of(host, "--witness container", "^set -eu", "witness")
+    engine = "#!/bin/sh\ncase $3 in *Running*) echo true ;; *) cat /var/lib/pid ;; esac\n"
+    host.install("/usr/local/bin/docker", engine, mode="755")
+    config = json.loads(host.path(f"{ORDERS}/witness/pg-witness.json").read_text())
+    (own,) = config["clusters"]
+    config["clusters"].insert(0, {**own, "name": "first", "self_addr": "10.0.0.1:2223"})
+    host.install("/etc/pg-witness/config", json.dumps(config))
+    run(
+        host,
+        f"""{script}; mv /usr/local/bin/pg-witness /var/lib/contained; mkfifo /var/lib/input
+        /var/lib/contained config set /dev/null key < /var/lib/input 2>/dev/null & echo $! > /var/lib/pid
+        exec 8> /var/lib/input; await 10 cmp /proc/$!/exe /var/lib/contained; is_installed
+        scope=orders; . {ROOT}/src/cli/new_cluster/replacement/member.sh; find_own {own["self_addr"]}; is_shared
+        echo new | document set "$config" "${{cluster}}password" """,
+    )
+    own["password"] = "new"
+    assert json.loads(host.path("/etc/pg-witness/config").read_text()) == config
+
+
 def test_older_binary_is_refused_before_a_change(host):
     script = lines_of(host, "", "^require_editor")
     run(host, script)

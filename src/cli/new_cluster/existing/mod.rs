@@ -12,7 +12,7 @@ use super::secrets::{ClusterSecrets, REWIND_ROLE, WRITE_CHECK_ROLE};
 use super::text::only_if;
 use crate::host::paths::{GUARD_MODULE, GUARD_SESSION_FILE};
 use crate::host::settings::sizing;
-use crate::util::text::is_harmful;
+use crate::host::value;
 
 mod certificate;
 pub(super) mod conversion;
@@ -278,15 +278,7 @@ impl ExistingServer {
 
 /// Returns `text` as a double-quoted YAML scalar.
 pub(super) fn yaml_text(text: &str) -> String {
-    let mut quoted = String::from('"');
-    for c in text.chars() {
-        match c {
-            '"' | '\\' => quoted.extend(['\\', c]),
-            c if is_harmful(c) || c.is_control() => quoted += &format!("\\U{:08x}", u32::from(c)),
-            c => quoted.push(c),
-        }
-    }
-    quoted + "\""
+    value::flow(&text.into())
 }
 
 #[cfg(test)]

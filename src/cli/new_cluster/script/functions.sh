@@ -143,7 +143,7 @@ passwords() { document get --if-exists "$1" password probe.password 'clusters.*.
 has_password_in() { [ -e "$1" ] && passwords pg-witness.json | { passwords "$1" | grep -qxFf /dev/fd/3; } 3<&0; }
 
 # Succeeds if an earlier run has installed this cluster's configuration. That run can have failed before any binary ran.
-is_installed() { cmp -s pg-witness.json /etc/pg-witness/config || has_password_in /etc/pg-witness/config; }
+is_installed() { cmp -s pg-witness.json /etc/pg-witness/config 2>/dev/null || has_password_in /etc/pg-witness/config; }
 
 # require_own_files ADVICE: a copy of another installed host has the same passwords.
 require_own_files() {

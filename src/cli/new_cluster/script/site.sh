@@ -23,9 +23,10 @@ check_site() {
     taken_ports=
     for other in "/etc/pg-witness/conf.d/$1.json" /etc/pg-witness/config /etc/pg-witness/conf.d/*.json; do
         [ -e "$other" ] || continue
-        [ "${other##*/}" != "$1.json" ] && ! cluster_values name "$other" | grep -qxF "$1" ||
+        if [ "${other##*/}" = "$1.json" ] || cluster_values name "$other" | grep -qxF "$1"; then
             refuse "$other exists, and has a cluster named $1. Generate this one with another name," \
                 "or remove that one; see pg-witness help removing-a-site. $3"
+        fi
         # A skipped file keeps its port, although nothing listens there.
         taken_ports="$taken_ports $(cluster_values self_addr "$other") $(cluster_values bind_addr "$other")"
     done

@@ -76,7 +76,7 @@ await 120 is_complete || witness status --cluster orders || true
 await 5 is_complete || refuse "$new has not joined. Install that host, run this script on the other surviving host," \
     'and then run it here again'
 
-document replace "$config" "$old=$new" >/dev/null
+document replace "$config" --in "${cluster%.}" "$old=$new" >/dev/null
 restart_and_rejoin
 ! true || await 90 witness dcs get --cluster orders members/pg2 ||
     refuse 'Patroni does not run on pg2; see journalctl -u patroni there'
