@@ -77,6 +77,7 @@ fn refusal_names_the_line_and_the_edit() {
         ("a: 1\n", "set a.b=2", "the key before b is not a section"),
         ("a: [1]\n", "set a.1=2", "the list has no item 1"),
         ("a: 1\n", "add b=2", "that key has no list"),
+        ("a: 1\n", &format!("set {}b=2", "b.".repeat(50_000)), "more than 64 parts"),
         ("a: [1]\n", "set a.*=2", "name a single key"),
     ];
     for (text, command, expected) in cases {

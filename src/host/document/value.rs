@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 use crate::config::Place;
 use crate::config::syntax::node::YamlNode;
 use crate::config::syntax::yaml;
+use crate::util::limits::CONFIG_DEPTH_MAX;
 use crate::util::text::is_harmful;
 
 /// Converts a YAML node. JSON has no date and no binary data, so those are treated as absent.
@@ -66,6 +67,9 @@ pub(super) fn children<'a>(parent: &'a Value, segment: &str) -> Vec<&'a Value> {
 
 /// Returns the value at `segments`, and creates the keys that are missing.
 pub(super) fn entry<'a>(root: &'a mut Value, segments: &[String]) -> Result<&'a mut Value, String> {
+    if segments.len() > CONFIG_DEPTH_MAX {
+        return Err(format!("the key has more than {CONFIG_DEPTH_MAX} parts"));
+    }
     segments.iter().try_fold(root, |parent, segment| {
         if parent.is_null() {
             *parent = Map::new().into();
