@@ -78,6 +78,8 @@ await 5 is_complete || refuse "$new has not joined. Install that host, run this 
 
 document replace "$config" --in "${cluster%.}" "$old=$new" >/dev/null
 restart_and_rejoin
-! true || await 90 witness dcs get --cluster orders members/pg2 ||
+# The old server's key has the same name, and remains until it expires.
+is_registered() { witness dcs get --cluster orders members/pg2 | document get /dev/stdin conn_url | grep -F "//${new%:*}:"; }
+! true || await 90 is_registered ||
     refuse 'Patroni does not run on pg2; see journalctl -u patroni there'
 echo "This host now has $new as its partner."
