@@ -84,9 +84,9 @@ def with_variables(script: str) -> str:
 
 
 def password_keys(login: str) -> list[tuple[str, str]]:
-    """Returns each file and key that the table of "Changing a password" has for a role, `REST API` or `etcd3`."""
+    """Returns each file and key that the list of "Changing a password" has for a role, `REST API` or `etcd3`."""
     text = (paths.ROOT / "src/manual/everyday-changes.md").read_text().split("\n## Changing a password\n")[1]
-    (cell,) = re.findall(rf"(?m)^\|[^|]*\b{login}\b[^|]*\|([^|]*)\|", text)
+    (cell,) = re.findall(rf"(?m)^\* [^:\n]*\b{login}\b[^:\n]*: (.*)", text.split("\n1. ")[0])
     return [(file or PATRONI_CONFIG, key) for key, file in re.findall(r"`([\w.]+)`(?: in `(\S+)`)?", cell)]
 
 
