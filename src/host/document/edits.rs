@@ -121,6 +121,13 @@ impl Editor<'_> {
         let is_collection = span.style == Style::Block || new.is_object() || new.is_array();
         let is_inherited = span.style == Style::Alias;
         match key {
+            // The comments above the removed entries stay.
+            Some(key) if span.style == Style::Block && ["{}", "[]"].contains(&&*flow(new)) => {
+                let colon = key.bytes.end..key.bytes.end + 1;
+                self.push(colon, format!(": {}", flow(new)), false);
+                let lines = self.line_start(span.bytes.start)..self.line_end(span.bytes.end);
+                self.push(lines, String::new(), false);
+            }
             Some(key) if !is_inline && is_collection => {
                 let text = self.after_key(new, self.column(key.bytes.start));
                 self.push(key.bytes.end..span.bytes.end, text, is_inherited);
@@ -224,6 +231,15 @@ impl Editor<'_> {
                 bytes.start..neighbor.start
             } else {
                 neighbor.end..bytes.end
+            };
+            // An entry in brackets stays if a comment would go with it, and the change is then refused.
+            let gaps = [removed.start..bytes.start, bytes.end..removed.end];
+            let has_comment = |gap| self.text.get(gap).is_some_and(|it: &str| it.contains('#'));
+            let keeps_entry = is_flow && gaps.into_iter().any(has_comment);
+            let removed = if keeps_entry {
+                bytes.start..bytes.start
+            } else {
+                removed
             };
             self.push(removed, String::new(), false);
         }

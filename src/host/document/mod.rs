@@ -56,6 +56,11 @@ impl Document {
     ) -> Result<bool, String> {
         let _lock = file::lock(path)?;
         let before = Self::read(path)?;
+        if !before.has("") {
+            let why =
+                "the file is empty, so its format is unknown; restore it, or write {} into it";
+            return Err(before.place.refuse(why).into());
+        }
         let mut after = before.clone();
         change(&mut after)?;
         if after.text == before.text {

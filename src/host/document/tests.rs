@@ -50,6 +50,7 @@ fn edit_changes_only_its_own_bytes() {
         ("a: 1\n# c\nb:\n  x: 1 # d\n# e\nf: 1\n", "remove b", "a: 1\n# c\n# e\nf: 1\n"),
         ("a: 1\nb: 2\na: 3", "remove a", "b: 2\n"),
         ("a:\n  b: 1\n", "remove a.b", "a: {}\n"),
+        ("a: # c\n  # d\n  b: 1\ne: 1\n", "remove a.b", "a: {} # c\n  # d\ne: 1\n"),
         ("a: 1\n", "remove b.c", "a: 1\n"),
         ("a:\n- b: 1\n  c: 2\n", "remove a.0.b", "a:\n- c: 2\n"),
         ("a:\n- x\n- y\n- z\n", "remove a.1", "a:\n- x\n- z\n"),
@@ -78,12 +79,20 @@ fn refusal_names_the_line_and_the_edit() {
         ("a: [1]\n", "set a.1=2", "the list has no item 1"),
         ("a: 1\n", "add b=2", "that key has no list"),
         ("a: 1\n", &format!("set {}b=2", "b.".repeat(50_000)), "more than 64 parts"),
+        ("z: 0\na: [x, # c\n  y]\n", "remove a.0", "line 2: this layout cannot be edited safely"),
         ("a: [1]\n", "set a.*=2", "name a single key"),
     ];
     for (text, command, expected) in cases {
         let error = edited(text, command).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn empty_file_is_not_edited() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let error = Document::edit(file.path(), |it| Ok(it.set("a", 1)?)).unwrap_err();
+    assert!(error.contains("the file is empty"), "{error}");
 }
 
 #[test]
