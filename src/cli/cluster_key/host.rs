@@ -96,6 +96,10 @@ impl Server {
         self.access.config_dir.join("postgresql.conf")
     }
 
+    pub(super) fn is_standby(&self) -> bool {
+        self.access.data_dir.join("standby.signal").exists()
+    }
+
     /// Checks that Patroni would reach the REST API of these members with `file`.
     pub(super) fn try_rest_apis(&self, file: &Document, members: &[&Member]) -> Result<(), String> {
         self.install(TRIAL_FILE, file.as_str())?;

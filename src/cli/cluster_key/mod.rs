@@ -60,34 +60,30 @@ fn require_key(dynamic: &Document) -> Result<(), String> {
 }
 
 fn create(server: &Server) -> Result<(), String> {
-    if !Path::new(NEXT.certificate).exists() {
-        let (dynamic, members) = host::read_cluster(server.access.port)?;
-        let unknown = Progress {
-            dynamic: &dynamic,
-            fingerprint: "",
-        };
-        if let Some(name) = unknown.rival(&members) {
-            return Err(format!(
-                "{name} has begun to install a key; finish that first. {}",
-                copy_from(name)
-            ));
-        }
-        let pair = key_pair::generate()?;
-        server.install(NEXT.key, &pair.key)?;
-        server.install(NEXT.certificate, &pair.certificate)?;
+    let (dynamic, members) = host::read_cluster(server.access.port)?;
+    let has_pair = Path::new(NEXT.certificate).exists();
+    let present = Progress {
+        dynamic: &dynamic,
+        fingerprint: &tls::fingerprint(Path::new(NEXT.certificate)).unwrap_or_default(),
+    };
+    // An interrupted run can have changed the file, and recorded nothing.
+    let is_in_use = has_pair && settings::names_interim_file(server.file.as_str());
+    if let Some(name) = (present.installer(&members)).or(is_in_use.then_some(&server.name)) {
+        return Err(format!(
+            "{name} has begun to install a key. Finish that change with pg-witness cluster-key install, and then create another key"
+        ));
+    }
+    let pair = key_pair::generate()?;
+    server.install(NEXT.key, &pair.key)?;
+    server.install(NEXT.certificate, &pair.certificate)?;
+    if has_pair {
+        print("Replaced: an earlier pair in these files. Replace its copies too.\n");
     }
     print(&format!(
         "Copy {} and {} to the same directory of the other server, over an encrypted connection.\n",
         NEXT.certificate, NEXT.key
     ));
     Ok(())
-}
-
-fn copy_from(name: &str) -> String {
-    format!(
-        "If {name} has {} and {}, copy them to this host; otherwise copy its cluster.crt and cluster.key to these names",
-        NEXT.certificate, NEXT.key
-    )
 }
 
 fn install(server: Server) -> Result<(), String> {
@@ -106,8 +102,8 @@ fn install(server: Server) -> Result<(), String> {
     let others = change.others();
     if let Some(name) = change.progress().rival(&others) {
         return Err(format!(
-            "{name} is installing a key that this host lacks. {}",
-            copy_from(name)
+            "{name} is installing a key that this host lacks. If {name} has {} and {}, copy them to this host; otherwise copy its cluster.crt and cluster.key to these names",
+            NEXT.certificate, NEXT.key
         ));
     }
     let has_finished = change.progress().stage(&change.server.name) == Some(Stage::Requires);
@@ -313,7 +309,7 @@ impl Change {
         // A standby's primary_conninfo changes one step after the reload.
         retry(|| {
             let text = host::read(self.server.postgresql_conf())?;
-            let is_used = settings::names_interim_file(&text);
+            let is_used = settings::postgresql_needs_interim_file(&text, self.server.is_standby());
             (!is_used).then_some(()).ok_or(format!(
                 "PostgreSQL still uses {BOTH} or {}; see Patroni's log",
                 NEXT.key

@@ -100,6 +100,16 @@ impl Progress<'_> {
         names.find(|it| self.entry(it).is_some_and(|it| it.1 != self.fingerprint))
     }
 
+    /// Returns a member that has begun with any key, or an absent one that has begun with this key.
+    pub(super) fn installer(&self, members: &[Member]) -> Option<&str> {
+        let entries = self.dynamic.get(&format!("{SECTION}.{NEXT_KEY}"))?;
+        let mut names = entries.as_object()?.keys().map(String::as_str);
+        names.find(|name| {
+            let is_present = members.iter().any(|it| it.name == *name);
+            (self.entry(name)).is_some_and(|it| is_present || it.1 == self.fingerprint)
+        })
+    }
+
     /// Returns the names of the members that are not yet at `stage`.
     pub(super) fn behind<'m>(&self, members: &'m [Member], stage: Stage) -> Vec<&'m str> {
         let names = members.iter().map(|it| it.name.as_str());

@@ -57,6 +57,13 @@ pub(super) fn names_interim_file(text: &str) -> bool {
     text.contains(BOTH) || text.contains(NEXT.key)
 }
 
+/// Returns `true` if PostgreSQL reads such a file with this `postgresql.conf`. A promoted server keeps its last
+/// `primary_conninfo` through every reload, and Patroni replaces that setting before it is used again.
+pub(super) fn postgresql_needs_interim_file(text: &str, is_standby: bool) -> bool {
+    let is_used = |line: &&str| is_standby || !line.starts_with("primary_conninfo");
+    text.lines().filter(is_used).any(names_interim_file)
+}
+
 /// Returns the reason why this file cannot get the key.
 pub(super) fn obstacle(file: &Document) -> Option<&'static str> {
     let sockets = [

@@ -101,6 +101,34 @@ fn member_is_at_most_one_stage_ahead_of_every_other() {
 }
 
 #[test]
+fn pair_is_protected_only_while_a_member_installs_a_key() {
+    for (record, installer) in [
+        ("{}", None),
+        ("{key: present}", None),
+        ("{next_key: {pg1: 3 present}}", Some("pg1")),
+        ("{next_key: {pg.2: 1 other}}", Some("pg.2")),
+        ("{next_key: {absent: 1 present}}", Some("absent")),
+        ("{next_key: {replaced: 1 other}}", None),
+        ("{next_key: [1]}", None),
+    ] {
+        let progress = Progress {
+            dynamic: &document(&format!("pg_witness_catch_up: {record}")),
+            fingerprint: "present",
+        };
+        assert_eq!(progress.installer(&members()), installer, "{record}");
+    }
+}
+
+#[test]
+fn primary_needs_no_file_of_its_former_primary_conninfo() {
+    let conninfo = "ssl = 'on'\nprimary_conninfo = 'sslrootcert=/etc/patroni/both.crt'";
+    let key = "ssl_key_file = '/etc/patroni/next.key'";
+    assert!(settings::postgresql_needs_interim_file(conninfo, true));
+    assert!(!settings::postgresql_needs_interim_file(conninfo, false));
+    assert!(settings::postgresql_needs_interim_file(key, false));
+}
+
+#[test]
 fn recorded_stage_is_read_back() {
     let empty = document("{}");
     for stage in STAGES {

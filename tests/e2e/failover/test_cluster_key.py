@@ -25,6 +25,7 @@ from .test_rolling_upgrade import ORDER, PreviousRelease, change_to
 CHANGING = ("maintenance.md", "Changing the cluster's key")
 CREATE, INSTALL = "pg-witness cluster-key create", "pg-witness cluster-key install"
 FINISHED = "All members have finished"
+CERTIFICATE = "/etc/patroni/cluster.crt"
 NEW = {**LIGHT, "fast_failover": True, "stall_failover": True}
 #: Kills its process group after each patronictl that differs in its words or in Patroni's file from all earlier ones.
 INTERRUPTER = f"""#!/bin/sh
@@ -130,6 +131,29 @@ def test_key_is_changed_with_a_replica_and_a_failover_after_each_run(s):
     shell(replica.node, f"pg_ctlcluster {paths.POSTGRES_MAJOR} replica restart")
     replica.await_current()
     assert not judgement.lost_writes(s)
+
+
+@scenario(**NEW, addons=(Proxies,))
+def test_change_finishes_after_a_single_failover_at_each_step(s):
+    """The promoted server keeps the `primary_conninfo` of its stage, because no second failover restarts it."""
+    certificates = {s.primary().host.path(CERTIFICATE).read_text()}
+    for runs_before in range(4):
+        first, second = s.primary(), s.standby()
+        files = [it.config.read_text() for it in (first, second)]
+        shell(first, CREATE)
+        copy_key(first, second)
+        for number, node in enumerate((second, first) * 2):
+            if number == runs_before:
+                cut_power(s)
+                await_redundancy(s)
+            printed = services.run(s, node, INSTALL)
+            if FINISHED not in printed:
+                assert all("Finish that change" in refusal(s, it, CREATE) for it in (first, second))
+        assert FINISHED in printed and [it.config.read_text() for it in (first, second)] == files
+        assert_only_the_servers_have_the_key(s)
+        certificates.add(first.host.path(CERTIFICATE).read_text())
+    assert len(certificates) == 5
+    cut_power(s)
 
 
 @scenario(**LIGHT, ends_degraded=True)
@@ -266,6 +290,10 @@ def test_mistakes_and_interruptions_change_nothing_else(s):
     assert "cluster-key create" in refusal(s, standby, INSTALL)
     for node in (primary, standby):
         shell(node, CREATE)
+    # Version 0.10.0 could leave the pair of a finished change in these files.
+    copy_key(primary, primary, "cluster")
+    assert "Replaced" in shell(primary, CREATE)
+    shell(primary, "! cmp /etc/patroni/next.key /etc/patroni/cluster.key")
     for _ in range(2):
         assert f"Run this command on {standby}" in services.run(s, primary, INSTALL)
     assert "a key that this host lacks" in refusal(s, standby, INSTALL)
