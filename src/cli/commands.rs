@@ -313,7 +313,9 @@ pub(super) enum Command {
          memory       write /etc/patroni/memory.conf, unless that file exists\n    \
          resize       write that file in any case\n    \
          disk         warn if the cluster's limits for WAL do not fit this disk\n    \
-         rewind-slot  on the primary, replace the rewind slot by wal_keep_size",
+         rewind-slot  on the primary, replace the rewind slot by wal_keep_size\n    \
+         etcd3-key    create the key pair of the etcd3 port\n    \
+         etcd3-tls    also name it in both configurations, and reload pg-witness",
     ]))]
     Prepare(PrepareArgs),
     /// Create the cluster's own roles in a new database.

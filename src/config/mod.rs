@@ -48,7 +48,7 @@ pub use appliance::update::UpdateConfig;
 pub use appliance::wireguard::{WireguardConfig, WireguardPeer, key as wireguard_key};
 pub use appliance::{ApplianceConfig, Ntp};
 pub use cluster::conflicts::SharedPartner;
-pub use cluster::etcd3::Etcd3Config;
+pub use cluster::etcd3::{Etcd3Config, LOOPBACK_KEY_PAIR};
 pub use cluster::placement::{PlacementConfig, VotePolicy, ZonePolicy};
 pub use cluster::selection::{SelectionRules, SkippedFile, StateClaim};
 pub use cluster::timing::Timing;

@@ -8,6 +8,7 @@ use crate::reactor::Instant;
 
 mod document;
 pub mod file;
+pub mod key_pair;
 pub mod paths;
 pub mod patronictl;
 pub mod psql;

@@ -17,3 +17,6 @@ pub const GUARD_SESSION_FILE: &str = "/etc/patroni/commit-guard.conf";
 
 /// The settings for this host's memory. A rewind or a new copy would replace a file in the data directory.
 pub const MEMORY_FILE: &str = "/etc/patroni/memory.conf";
+
+/// Patroni's copy of the certificate in [`LOOPBACK_KEY_PAIR`](crate::config::LOOPBACK_KEY_PAIR).
+pub const LOOPBACK_CERTIFICATE: &str = "/etc/patroni/loopback.crt";

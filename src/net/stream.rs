@@ -61,12 +61,12 @@ impl Stream {
             .await
     }
 
-    /// Performs a TLS handshake as the server.
+    /// Performs a TLS handshake as the server. `received` has the bytes that the caller has already read.
     ///
     /// # Errors
     /// The handshake fails or times out. After [`TlsError::PlainText`] the caller may still send a
     /// refusal in plain text.
-    pub async fn accept_tls(&self, server: &TlsServer) -> Result<(), TlsError> {
+    pub async fn accept_tls(&self, server: &TlsServer, received: Vec<u8>) -> Result<(), TlsError> {
         let (identity, queue) = match server.identity() {
             Ok(loaded) => loaded,
             Err(error) => {
@@ -74,8 +74,8 @@ impl Stream {
                 return Err(error);
             }
         };
-        self.handshake(TlsSession::accept(&self.tcp, identity, queue, &self.peer))
-            .await
+        let handshake = TlsSession::accept(&self.tcp, received, identity, queue, &self.peer);
+        self.handshake(handshake).await
     }
 
     async fn handshake(

@@ -14,7 +14,7 @@ use crate::api::http::connections::HttpConnection;
 use crate::api::http::slots::RequestKind;
 use crate::member::report::store_port::WrongProtocol;
 use crate::net::Stream;
-use crate::net::tls::{TlsError, TlsServer};
+use crate::net::tls::{HANDSHAKE_RECORD, TlsError, TlsServer};
 use crate::reactor::{Timer, within};
 use crate::transport::budget::memory::Reservation;
 use crate::transport::budget::{Class, Meter};
@@ -23,15 +23,25 @@ use crate::util::limits::{
     ETCD3_RESPONSE_TIME_MAX, HTTP_HEAD_BYTES_MAX,
 };
 
-/// Serves a client until it disconnects, is idle for too long, or sends an invalid request.
+/// Serves a client until it disconnects, is idle for too long, or sends an invalid request. With
+/// `serves_both`, the client's first byte chooses between `tls` and plain text.
 pub async fn serve(
     service: &Etcd3Service,
     connection: &HttpConnection,
-    tls: Option<&TlsServer>,
+    mut tls: Option<&TlsServer>,
+    serves_both: bool,
     client: IpAddr,
 ) {
     let note = |protocol, about| service.member.note_wrong_protocol(protocol, about);
-    if let Err(error) = connection.secure(tls).await {
+    let mut received = Received::new(connection.stream());
+    if serves_both {
+        if within(ETCD3_IDLE_TIME_MAX, received.more()).await != Some(true) {
+            return;
+        }
+        tls = tls.filter(|_| received.bytes.first() == Some(&HANDSHAKE_RECORD));
+    }
+    let hello = tls.map(|_| std::mem::take(&mut received.bytes));
+    if let Err(error) = connection.secure(tls, hello.unwrap_or_default()).await {
         // A load balancer's check connects and closes. An unusable file is reported separately.
         if !matches!(error, TlsError::Closed | TlsError::File(_)) {
             note(WrongProtocol::FailedTls, format!("{client}: {error}"));
@@ -41,7 +51,6 @@ pub async fn serve(
     let mut reporter = ClientReporter::new(connection.stream(), client);
     let meter = Meter::new(Class::Member);
     meter.admit(Class::Member, service.account.clone());
-    let mut received = Received::new(connection.stream());
     loop {
         if let Some(pause) = meter.pause() {
             Timer::after(pause).await;
@@ -68,7 +77,14 @@ pub async fn serve(
             return;
         };
         let answered = meter
-            .measure(answer(service, connection, &head, &body, &mut reporter))
+            .measure(answer(
+                service,
+                connection,
+                &head,
+                &body,
+                serves_both,
+                &mut reporter,
+            ))
             .await;
         connection.answered();
         if head.closes || !matches!(answered, Ok(Persistence::KeepAlive)) {
@@ -97,6 +113,7 @@ async fn answer(
     connection: &HttpConnection,
     head: &Head,
     body: &[u8],
+    serves_both: bool,
     reporter: &mut Option<ClientReporter>,
 ) -> io::Result<Persistence> {
     let stream = connection.stream();
@@ -128,12 +145,16 @@ async fn answer(
             service.report(head, None);
             // Release the response slot: a watch may last for days, and there are few slots.
             connection.answered();
+            let is_plain = head.is_patroni && !stream.is_tls();
+            let _counted = is_plain.then(|| PlainPatroni::new(service));
             watch::serve(service, stream, &keys, from).await?;
             return Ok(Persistence::Close);
         }
         // The client has verified the certificate for the name that it used, and perhaps for no other.
-        Ok(Some(Etcd3Request::ListMembers)) if stream.is_tls() => {
-            let url = head.host.as_ref().map(|host| format!("https://{host}"));
+        // Patroni moves to the listed URL, and one that has started with plain text has no `cacert`.
+        Ok(Some(Etcd3Request::ListMembers)) if stream.is_tls() || serves_both => {
+            let scheme = if stream.is_tls() { "https" } else { "http" };
+            let url = head.host.as_ref().map(|host| format!("{scheme}://{host}"));
             service.members(url.as_ref())
         }
         Ok(Some(request)) => service.answer(&request).await,
@@ -151,6 +172,22 @@ async fn answer(
         Err(refusal) => (refusal.status(), refusal.body()),
     };
     respond(stream, status, &headers, body).await
+}
+
+/// Counts the watch of a Patroni that uses plain text, until it is dropped.
+struct PlainPatroni<'a>(&'a Etcd3Service);
+
+impl<'a> PlainPatroni<'a> {
+    fn new(service: &'a Etcd3Service) -> Self {
+        service.member.count_clients(|it| it.plain_patronis += 1);
+        Self(service)
+    }
+}
+
+impl Drop for PlainPatroni<'_> {
+    fn drop(&mut self) {
+        self.0.member.count_clients(|it| it.plain_patronis -= 1);
+    }
 }
 
 async fn respond(

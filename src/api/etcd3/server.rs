@@ -40,6 +40,7 @@ pub async fn serve(
     service.member.note_store_listening(None);
     let scheme = if tls.is_some() { "https" } else { "http" };
     log::info!("{name}: etcd3: serving Patroni at {scheme}://{at}");
+    let serves_both = config.serves_both_protocols();
     let connections = Serving(Rc::default());
     loop {
         match listener.accept().await {
@@ -47,7 +48,8 @@ pub async fn serve(
                 let connection = HttpConnection::accept(&connections.0, stream, client.ip());
                 let (service, tls) = (service.clone(), tls.clone());
                 reactor::spawn(async move {
-                    connection::serve(&service, &connection, tls.as_deref(), client.ip()).await
+                    let tls = tls.as_deref();
+                    connection::serve(&service, &connection, tls, serves_both, client.ip()).await
                 })
                 .detach();
                 // In a flood there is always another connection to accept.

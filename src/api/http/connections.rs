@@ -61,14 +61,14 @@ impl HttpConnection {
         }
     }
 
-    /// Performs the handshake if the port uses TLS.
+    /// Performs the handshake if the port uses TLS. `received` has the bytes that the caller has already read.
     ///
     /// # Errors
     /// The handshake has failed. The caller reports that, and then calls [`Self::reject`].
-    pub async fn secure(&self, tls: Option<&TlsServer>) -> Result<(), TlsError> {
+    pub async fn secure(&self, tls: Option<&TlsServer>, received: Vec<u8>) -> Result<(), TlsError> {
         let Some(tls) = tls else { return Ok(()) };
         tls.register(&self.stream);
-        self.stream.accept_tls(tls).await
+        self.stream.accept_tls(tls, received).await
     }
 
     /// Returns `true` if the server that accepted this connection has stopped.

@@ -109,7 +109,7 @@ async fn serve_one(
     tls: Option<&TlsServer>,
     client: IpAddr,
 ) {
-    if let Err(error) = connection.secure(tls).await {
+    if let Err(error) = connection.secure(tls, Vec::new()).await {
         // A load balancer's check connects and closes.
         if error != TlsError::Closed {
             site.report_tls(client, &error);

@@ -24,7 +24,8 @@ use super::options::{ConfigOption, seconds};
 use super::query::report::ClusterReport;
 use super::query::{self, QueryArgs};
 use crate::api::http::client::PagePlace;
-use crate::config::Env;
+use crate::config::{Env, LOOPBACK_KEY_PAIR};
+use crate::host::settings::{self, Outcome, Report};
 use crate::member::maintenance::runs::{CommandState, RunRecord, RunResult};
 use crate::reactor::Instant;
 
@@ -294,6 +295,7 @@ impl Maintenance<'_> {
         if self.host.server.is_some() {
             print("Stopping Patroni.");
             self.run(&["systemctl", "stop", PATRONI_UNIT])?;
+            self.enable_store_tls();
         }
         if self.args.command.is_empty() {
             return Ok(());
@@ -320,6 +322,22 @@ impl Maintenance<'_> {
         }
         self.command = CommandState::Succeeded;
         Ok(())
+    }
+
+    /// Finishes the change that the catch-up script has prepared, which needs a stopped Patroni. A failure
+    /// leaves the host as it was, so the maintenance continues.
+    fn enable_store_tls(&self) {
+        if !Path::new(LOOPBACK_KEY_PAIR).exists() {
+            return;
+        }
+        let (file, mut report) = (Path::new(&self.host.patroni_file), Report::new());
+        if let Err(why) = settings::Step::Etcd3Tls.apply(file, &mut report) {
+            complain(&format!(
+                "warning: the etcd3 port keeps its protocol: {why}"
+            ));
+        }
+        report.retain(|it| matches!(it, Outcome::Changed(_)));
+        report.iter().for_each(|it| print(&it.to_string()));
     }
 
     /// Checks the quorums again, because another host can have failed during the command.

@@ -72,7 +72,9 @@ impl Files {
         }
         let is_ours = |server: &Bind| is_our_store(server, &listen, &files.raft);
         files.patroni.check_etcd3(&listen, is_ours)?;
-        if order.target == PatroniStore::Etcd3 {
+        let port = files.member().and_then(|it| it.etcd3.as_ref());
+        if order.target == PatroniStore::Etcd3 && !port.is_some_and(|it| it.serves_both_protocols())
+        {
             files.patroni.check_tls(files.store_tls().is_some())?;
         }
         files.changed_patroni(order.target)?;

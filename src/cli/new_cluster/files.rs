@@ -5,7 +5,6 @@ use zeroize::Zeroizing;
 use super::args::NewCluster;
 use super::haproxy::Proxy;
 use super::host::NewHost;
-use super::key_pair::KeyPair;
 use super::platform::{Platform, StaticAddress};
 use super::ports::STATUS_PORT;
 use super::secrets::{ClusterSecrets, PROBE_ROLE, WRITE_CHECK_ROLE};
@@ -13,6 +12,7 @@ use super::text::only_if;
 use super::tls::{CLUSTER, ISSUER_FILE};
 use super::{patroni, script};
 use crate::config::{CONFIG_DIRECTORY, DEFAULT_PATRONI_FILE, Etcd3Section};
+use crate::host::key_pair::KeyPair;
 
 /// A drop-in for the distribution's unit of Patroni, and the end of the generated unit.
 pub(super) const UNIT_SETTINGS: &str = include_str!("patroni-unit.conf");

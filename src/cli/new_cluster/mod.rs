@@ -1,5 +1,5 @@
 //! `pg-witness new-cluster`: writes the files and install scripts of two servers and their witness.
-//! `replace-host` does that for one host of a running cluster. This file, `key_pair`, `roles`, `this_host`, `existing::inspect`,
+//! `replace-host` does that for one host of a running cluster. This file, `roles`, `this_host`, `existing::inspect`,
 //! `haproxy::running` and `replacement::survey` do the I/O; the other submodules are pure.
 
 use std::fs::{self, DirBuilder};
@@ -18,6 +18,7 @@ use super::output::{print, write_private};
 use super::password;
 use crate::appliance::remote::keys::{APPLIANCE_KEY_FILE, OPERATOR_KEY_FILE};
 use crate::config::Env;
+use crate::host::key_pair;
 
 mod address;
 mod appliance_steps;
@@ -27,7 +28,6 @@ mod files;
 pub(super) mod haproxy;
 mod host;
 mod instructions;
-pub(super) mod key_pair;
 mod os;
 mod patroni;
 mod platform;

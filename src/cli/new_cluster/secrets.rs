@@ -2,7 +2,7 @@
 
 use zeroize::Zeroizing;
 
-use super::key_pair::KeyPair;
+use crate::host::key_pair::KeyPair;
 
 /// The role in the probe's startup packet. PostgreSQL reserves names that begin with `pg_`.
 pub(super) const PROBE_ROLE: &str = "pg_witness_probe";

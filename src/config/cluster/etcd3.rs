@@ -2,6 +2,7 @@
 //! authentication.
 
 use std::net::IpAddr;
+use std::path::Path;
 
 use pysyncobj::address::Address;
 use sha2::{Digest as _, Sha256};
@@ -16,6 +17,9 @@ use crate::config::values::{address, tls};
 use crate::net::tls::TlsServerFiles;
 use crate::util::secret::Secret;
 use crate::util::text::authority;
+
+/// The certificate and the key that `pg-witness prepare` creates for a port on loopback.
+pub const LOOPBACK_KEY_PAIR: &str = "/etc/pg-witness/loopback.pem";
 
 /// The settings of the `etcd3` port.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,10 +86,20 @@ impl Etcd3Config {
         self.login.is_none() && tls.is_none_or(|it| it.client_ca_file.is_none())
     }
 
+    /// Returns `true` if the port has a certificate, but also serves plain text. Our own certificate only
+    /// proves the port's identity to local clients, and a running Patroni cannot change its protocol.
+    pub fn serves_both_protocols(&self) -> bool {
+        self.listen.is_loopback()
+            && self.tls.as_ref().is_some_and(|it| {
+                it.identity.cert_file == Path::new(LOOPBACK_KEY_PAIR) && it.client_ca_file.is_none()
+            })
+    }
+
     /// Returns the settings that only a restart of the cluster can change. A reload replaces the
     /// certificates of a running listener.
     pub(in crate::config) fn fixed_settings(&self) -> impl PartialEq {
-        (&self.listen, &self.url, &self.login)
+        let serves_both = self.serves_both_protocols();
+        (&self.listen, &self.url, &self.login, serves_both)
     }
 
     /// Returns `true` if the hosts that reach the member at `self_addr` also reach this port.
@@ -117,4 +131,43 @@ fn url(bind: &Bind, self_addr: &Address, is_tls: bool) -> String {
     };
     let scheme = if is_tls { "https" } else { "http" };
     format!("{scheme}://{}", authority(host, bind.port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::net::tls::KeyPairFiles;
+
+    fn port(host: &str, cert_file: &str, client_ca_file: Option<&str>) -> Etcd3Config {
+        Etcd3Config {
+            listen: Bind {
+                host: host.into(),
+                port: 2379,
+            },
+            url: String::new(),
+            login: None,
+            tls: Some(TlsServerFiles {
+                identity: KeyPairFiles {
+                    cert_file: cert_file.into(),
+                    key_file: cert_file.into(),
+                },
+                client_ca_file: client_ca_file.map(Into::into),
+            }),
+            allows_no_password: false,
+        }
+    }
+
+    #[test]
+    fn each_setting_of_the_operator_ends_plain_text_and_closes_its_connections() {
+        let ours = port("127.0.0.1", LOOPBACK_KEY_PAIR, None);
+        assert!(ours.serves_both_protocols());
+        for other in [
+            port("0.0.0.0", LOOPBACK_KEY_PAIR, None),
+            port("127.0.0.1", "/etc/pg-witness/own.pem", None),
+            port("127.0.0.1", LOOPBACK_KEY_PAIR, Some("/ca.crt")),
+        ] {
+            assert!(!other.serves_both_protocols(), "{other:?}");
+            assert!(other.fixed_settings() != ours.fixed_settings());
+        }
+    }
 }

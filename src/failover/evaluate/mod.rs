@@ -149,6 +149,7 @@ fn all_notes(facts: &Facts, postgresql: &[ScopeAssessment], verdict: &Verdict) -
         notes.extend(sync_check::note(&assessed.scope));
         notes.extend(sync_check::advice(facts, &assessed.scope));
         notes.extend(tuning::small_buffers(facts, &assessed.scope));
+        notes.extend(tuning::plain_store(facts, &assessed.scope));
         notes.extend(zones::note(&assessed.scope, &facts.member_zones));
         notes.extend(rejoining::notes(&assessed.scope, &assessed.failover));
         notes.extend(held::notes(&assessed.scope));

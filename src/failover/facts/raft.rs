@@ -127,6 +127,8 @@ pub struct Etcd3Clients {
     pub leases: u64,
     /// Clients that follow the changes of the store.
     pub watches: u64,
+    /// The Patronis among those that do not use TLS.
+    pub plain_patronis: u64,
     /// Why and when a request was last refused that Patroni needs.
     pub last_refusal: Option<(RefusalCause, Instant)>,
 }

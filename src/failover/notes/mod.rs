@@ -160,6 +160,8 @@ codes! {
         NoShutdownWatch = "no-shutdown-watch",
         /// The package's catch-up script has not run on a server.
         CatchUpDue = "catch-up-due",
+        /// Patroni on a generated server reaches the `etcd3` port without TLS.
+        StorePlainText = "store-plain-text",
         /// A cluster from before version 0.10.0 does not have the cluster's key yet.
         NoClusterKey = "no-cluster-key",
         /// Not every member has finished a change of the cluster's key.

@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
+use pysyncobj::utility::SERVES_ETCD3;
+
 use crate::config::ActionKind;
-use crate::failover::{Facts, Level, Note, Raft, Remedy, Scope, Server, Topic};
+use crate::failover::{Facts, Level, Note, Raft, RaftMember, Remedy, Scope, Server, Topic};
 use crate::patroni::Name;
 use crate::patroni::release::{PatroniRelease, has};
 use crate::patroni::settings::{FastFailoverSetting, IDENT_MAP, LocalLogin, REWIND_SLOT, catch_up};
@@ -292,6 +294,34 @@ fn catch_up_due(scope: &Scope) -> Option<Note> {
         text,
         Remedy::running(advice, action),
     ))
+}
+
+/// Every host knows which ports have a certificate, but only a server knows the protocol of its Patroni.
+pub(in crate::failover) fn plain_store(facts: &Facts, scope: &Scope) -> Option<Note> {
+    let (raft, runs) = (&facts.raft, scope.config.catch_up.as_ref()?);
+    let is_plain = |member: &RaftMember| {
+        let version = member.version.as_deref().unwrap_or_default();
+        let has_certificate = facts.stores.iter().any(|it| it.0 == member.address);
+        let has_plain_patroni = member.this && raft.etcd3.is_some_and(|it| it.plain_patronis > 0);
+        version.ends_with(SERVES_ETCD3) && !has_certificate || has_plain_patroni
+    };
+    // The catch-up script comes first, and has its own advice.
+    let servers = scope.members.iter();
+    let mut servers = servers
+        .filter(|it| !it.gone && !runs.is_due(it.name.raw(), false))
+        .filter(|server| {
+            raft.members
+                .iter()
+                .any(|it| it.is_on(server) && is_plain(it))
+        })
+        .peekable();
+    servers.peek()?;
+    let names = Name::join(servers.map(|it| &it.name), " and ");
+    let text = format!(
+        "Patroni on {names} does not verify the etcd3 port, so any local account can obtain its password while pg-witness is stopped."
+    );
+    let advice = "Run pg-witness maintain there: see pg-witness help tls-on-loopback";
+    Some(note(Topic::StorePlainText, text, advice.into()))
 }
 
 fn cluster_key(scope: &Scope) -> Option<Note> {

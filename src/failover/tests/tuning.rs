@@ -221,6 +221,34 @@ fn catch_up_script_is_named_until_it_has_run_on_each_server() {
 }
 
 #[test]
+fn server_that_has_caught_up_is_named_until_its_patroni_uses_tls() {
+    for (revision, has_certificate, plain_patronis, is_named) in [
+        (5, false, 1, false),
+        (6, false, 0, true),
+        (6, true, 1, true),
+        (6, true, 0, false),
+    ] {
+        let mut case = Case::healthy();
+        case.raft.members[0].version = Some("pg-witness 0.10.0 (etcd3)".into());
+        case.raft.members[0].this = true;
+        case.raft.etcd3 = Some(Etcd3Clients {
+            plain_patronis,
+            ..Etcd3Clients::default()
+        });
+        let record = format!(r#""pg_witness_catch_up": {{"generated": {revision}}}"#);
+        let map = r#""postgresql": {"pg_ident": ["patroni_local postgres replicator"]}"#;
+        case.set("config", &format!("{{{record}, {map}}}"));
+        let mut facts = case.facts();
+        let store = (facts.raft.members[0].address.clone(), Default::default());
+        facts.stores.extend(has_certificate.then_some(store));
+        let notes = evaluate(facts, &mut History::default(), Instant::now()).notes;
+        let note = notes.iter().find(|it| it.is_about(Topic::StorePlainText));
+        assert_eq!(note.is_some(), is_named, "{revision} {has_certificate}");
+        assert!(note.is_none_or(|it| it.text.starts_with("Patroni on a does not")));
+    }
+}
+
+#[test]
 fn runbook_of_the_key_is_named_until_all_members_have_finished() {
     const MAP: &str = "patroni_local postgres replicator";
     let (none, unfinished) = (Some(Topic::NoClusterKey), Some(Topic::UnfinishedKeyChange));

@@ -7,12 +7,14 @@ use std::path::Path;
 use super::Document;
 use crate::config::PatroniAccess;
 
+mod etcd3_tls;
 mod guard;
 mod kernel;
 mod rewind_slot;
 pub mod sizing;
 mod wrappers;
 
+pub use etcd3_tls::LoopbackPort;
 pub use wrappers::install_postgres as install_postgres_wrapper;
 
 /// A step of `pg-witness prepare`, whose help describes each.
@@ -27,6 +29,8 @@ pub enum Step {
     Resize,
     Disk,
     RewindSlot,
+    Etcd3Key,
+    Etcd3Tls,
 }
 
 /// One line of a step's report.
@@ -75,6 +79,8 @@ impl Step {
             Self::Resize => sizing::size_memory(report),
             Self::Disk => sizing::check_disk(&patroni()?, report),
             Self::RewindSlot => rewind_slot::replace(&patroni()?, report),
+            Self::Etcd3Key => etcd3_tls::create_key_pair(file, report).map(drop),
+            Self::Etcd3Tls => etcd3_tls::enable(file, report),
         }
     }
 }

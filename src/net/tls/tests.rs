@@ -46,7 +46,7 @@ fn exchange(client: &TlsClient, host: &str, server: &TlsServer) -> (String, Stri
             Ok(())
         };
         let server = async {
-            far.accept_tls(server).await?;
+            far.accept_tls(server, Vec::new()).await?;
             far.write_all(b"x").await
         };
         let (client, server) = zip(client, server).await;
@@ -283,7 +283,10 @@ fn large_data_passes_in_both_directions_at_once() {
     };
     block_on(async {
         let ((near, far), client) = (connected().await, TlsClient::unverified());
-        let handshakes = zip(near.start_tls(&client, "a"), far.accept_tls(&server));
+        let handshakes = zip(
+            near.start_tls(&client, "a"),
+            far.accept_tls(&server, Vec::new()),
+        );
         assert_eq!(handshakes.await, (Ok(()), Ok(())));
         zip(side(&near, 100), side(&far, 70_000)).await;
     });
@@ -297,7 +300,10 @@ fn plain_text_is_recognized_by_both_sides() {
     block_on(async {
         let (near, far) = connected().await;
         near.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
-        assert_eq!(far.accept_tls(&server).await, Err(TlsError::PlainText));
+        assert_eq!(
+            far.accept_tls(&server, Vec::new()).await,
+            Err(TlsError::PlainText)
+        );
         far.write_all(b"HTTP/1.1 400 Bad Request\r\n")
             .await
             .unwrap();
@@ -318,7 +324,10 @@ fn evicted_connection_leaves_its_handshake_at_once() {
             far.abort();
             std::future::pending().await
         };
-        let handshake = within(Duration::from_secs(5), or(far.accept_tls(&server), evict));
+        let handshake = within(
+            Duration::from_secs(5),
+            or(far.accept_tls(&server, Vec::new()), evict),
+        );
         assert_eq!(handshake.await, Some(Err(TlsError::Closed)));
     });
 }
@@ -344,7 +353,11 @@ fn peer_certificate_is_known_only_if_it_is_accepted_or_merely_expired() {
         let server = serving(server);
         block_on(async {
             let (near, far) = connected().await;
-            let _ = zip(near.start_tls(client, "pg1"), far.accept_tls(&server)).await;
+            let _ = zip(
+                near.start_tls(client, "pg1"),
+                far.accept_tls(&server, Vec::new()),
+            )
+            .await;
             [near, far].map(|it| it.peer_certificate().cloned())
         })
     };

@@ -8,12 +8,13 @@ use crate::failover::NoteReason::{Cluster, Member};
 use crate::failover::{Concern, Level, Note, NoteReason, Remedy, Topic};
 
 /// Advice that a default setup gets permanently, and its summary.
-const SUMMARIES: [(NoteReason, &str); 14] = [
+const SUMMARIES: [(NoteReason, &str); 15] = [
     (Member(Concern::NoPassword), "set a Raft password"),
     (Cluster(Topic::OldPysyncobj), "upgrade PySyncObj"),
     (Cluster(Topic::NoFailsafeMode), "enable failsafe_mode"),
     (Cluster(Topic::NoSyncCheck), "enable the sync check"),
     (Cluster(Topic::CatchUpDue), "run the catch-up script"),
+    (Cluster(Topic::StorePlainText), "run pg-witness maintain"),
     (
         Cluster(Topic::NoClusterKey),
         "secure the cluster with 0.10.0",

@@ -237,7 +237,7 @@ def test_busy_apt_is_awaited(host, tmp_path, lock, user):
     ],
 )
 def test_server_is_sized_by_its_memory_its_cgroup_and_its_disk(host, memory_mb, limit_mb, disk_gb, expected):
-    script = lines_of(host, "--postgresql 17", "^pg-witness prepare")
+    script = lines_of(host, "--postgresql 17", "^pg-witness prepare(?!.*etcd3)")
     limit = limit_mb << 20 if limit_mb else "max"
     run(
         host,
@@ -253,7 +253,7 @@ def test_server_is_sized_by_its_memory_its_cgroup_and_its_disk(host, memory_mb, 
 
 
 def test_edited_values_stay(host):
-    script, file = lines_of(host, "", "^pg-witness prepare"), host.path(f"{ORDERS}/pg1/patroni.yml")
+    script, file = lines_of(host, "", "^pg-witness prepare(?!.*etcd3)"), host.path(f"{ORDERS}/pg1/patroni.yml")
     file.write_text(file.read_text().replace("max_slot_wal_keep_size: 4GB", "max_slot_wal_keep_size: 77GB"))
     run(host, f"pg-witness config set {ORDERS}/pg1/patroni.yml postgresql.bin_name.pg_rewind=own")
     host.install("/etc/patroni/pg_basebackup", "own")

@@ -12,6 +12,7 @@ from framework.patroni.cuts import await_whole
 from framework.patroni.dcs_proxy import PROXY_PORT, DcsKey, DcsProxy
 from framework.patroni.early_release import await_history
 from framework.patroni.failover_time import first_commit
+from framework.patroni.installation import use_plain_store
 from framework.patroni.node import POSTGRES_PORT, unverified_tls
 from framework.patroni.options import LIGHT, NEWEST, STALLS, Addon
 from framework.patroni.parts import signal_all
@@ -230,6 +231,7 @@ class Proxied(Addon):
     """Each Patroni reaches its DCS through a `DcsProxy`."""
 
     def customize(self, patroni, node):
+        use_plain_store(self.cluster, patroni, node)
         patroni["etcd3"].update(hosts=f"127.0.0.1:{PROXY_PORT}", use_proxies=True)
         node.proxy = DcsProxy(node)
 

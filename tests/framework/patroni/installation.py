@@ -95,13 +95,14 @@ def prepare_server(node: Node, directory: Path) -> None:
     previous = r"\. \./sizing|size_memory|.* size_cluster|wrap_postgres|wrap_base_backup|shorten_keepalive|solicit_neighbors_sooner"
     functions = rf"add \S+ \S+\.(?:crt|key|secret)|pg-witness prepare|{previous}"
     lines = re.findall(rf"(?m)^(?:{functions})\b.*", script.read_text() if script.exists() else "")
+    lines = [it for it in lines if node.store or "etcd3" not in it]
     if lines:
         script_text = "\n".join(["set -eu", f"cd {directory}", ". ./functions.sh", *lines])
         node.host.shell(script_text.replace("add pg-witness ", f"add {node.account} "))
 
 
 def copy_companions(source: Node, new: Node) -> None:
-    """Does for the key pair, the sizing, the wrapper and the commit guard what a copy of /etc/patroni does."""
+    """Does for the key pairs, the sizing, the wrapper and the commit guard what a copy of /etc/patroni does."""
     directory = source.host.path("/etc/patroni")
     for file in (
         *directory.glob("*.crt"),
@@ -112,6 +113,8 @@ def copy_companions(source: Node, new: Node) -> None:
     ):
         new.host.install(f"/etc/patroni/{file.name}", file.read_text(), "postgres", f"{file.stat().st_mode & 0o777:o}")
     for file in directory.glob("cluster.crt"):
+        new.host.install(f"/etc/pg-witness/{file.name}", file.read_text(), new.account)
+    for file in source.host.path("/etc/pg-witness").glob("loopback.pem"):
         new.host.install(f"/etc/pg-witness/{file.name}", file.read_text(), new.account)
     for file in directory.glob("commit-guard.so"):
         shutil.copy(file, new.host.path("/etc/patroni"))
@@ -137,6 +140,13 @@ def assert_haproxy_config_is_unchanged(s: "Cluster", node: Node, options: str = 
     """Compares the output of `haproxy-config` with the file of `new-cluster`."""
     generated = (s.generated / "haproxy.cfg").read_text()
     assert print_haproxy_config(node, options) == generated.replace("new-cluster", "haproxy-config", 1)
+
+
+def use_plain_store(s: "Cluster", patroni: dict[str, Any], node: Node) -> None:
+    """Removes TLS from the `etcd3` port, and from the contents of Patroni's file."""
+    for key in ("protocol", "cacert"):
+        patroni["etcd3"].pop(key, None)
+    s.edit(node, lambda config: config["clusters"][0]["etcd3"].pop("cert_file", None))
 
 
 def _remove_tls(patroni: dict[str, Any]) -> None:
@@ -178,5 +188,6 @@ def _customize(s: "Cluster", patroni: dict[str, Any], node: Node) -> None:
             "data_dir": RAFT_DIR,
         }
     if s.options.dcs == "two hosts":
+        use_plain_store(s, patroni, node)
         stores = patroni["etcd3"]["hosts"] = [f"{it.machine.address}:{STORE_PORT}" for it in (node, s.other(node))]
         s.edit(node, lambda config: config["clusters"][0]["etcd3"].update(listen=stores[0]))

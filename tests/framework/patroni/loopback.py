@@ -75,7 +75,17 @@ class LoopbackCluster:
         config = json.loads(self._read(name, "pg-witness.json"))
         config |= {"data_dir": str(self.home(name) / "raft"), "http": {"listen": self._pages[name]}}
         config["clusters"][0]["bind_addr"] = config["clusters"][0]["self_addr"]
+        if name in SERVERS:
+            config["clusters"][0]["etcd3"] |= self._create_store_certificate(name)
         (self.home(name) / "pg-witness.json").write_text(json.dumps(config, indent=2))
+
+    def _create_store_certificate(self, name: str) -> dict[str, str]:
+        """`pg-witness prepare` would write to /etc, and names only 127.0.0.1."""
+        cert, key = (str(self.home(name) / f"store.{it}") for it in ("crt", "key"))
+        request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 365 -subj /CN=store"
+        options = ["-addext", f"subjectAltName=IP:{ADDRESSES[name]}", "-out", cert, "-keyout", key]
+        subprocess.run([*request.split(), *options], check=True, capture_output=True)
+        return {"cert_file": cert, "key_file": key}
 
     def _adapt_patroni(self, name: str, timing: dict[str, int]) -> None:
         home, config = self.home(name), yaml.safe_load(self._read(name, "patroni.yml"))
@@ -99,7 +109,7 @@ class LoopbackCluster:
         # A killed server would leave its segments in /dev/shm.
         server["parameters"] |= {"unix_socket_directories": str(home), "dynamic_shared_memory_type": "mmap"}
         # On loopback the members advertise each other, and Patroni must stay with its own.
-        config["etcd3"]["use_proxies"] = True
+        config["etcd3"] |= {"use_proxies": True, "protocol": "https", "cacert": str(home / "store.crt")}
         (home / "patroni.yml").write_text(yaml.safe_dump(config))
 
     def start(self) -> None:

@@ -14,9 +14,10 @@ use super::os::Distribution;
 use super::ports::{RAFT_PORT, REST_API_PORT};
 use super::secrets::ClusterSecrets;
 use super::tls::{CLUSTER, ISSUED, ISSUER_FILE, OwnCertificate};
-use crate::config::{Commands, replaced, shown};
+use crate::config::{Commands, LOOPBACK_KEY_PAIR, replaced, shown};
 use crate::host::Document;
-use crate::host::paths::PATRONI_DIRECTORY;
+use crate::host::paths::{LOOPBACK_CERTIFICATE, PATRONI_DIRECTORY};
+use crate::host::settings::LoopbackPort;
 use crate::net::tls::Issuer;
 use crate::util::json;
 
@@ -154,7 +155,12 @@ impl Replacement {
             files.push(file(new, "patroni.yml", yml));
             let keys = survivor.shared_keys.iter();
             files.extend(keys.map(|(name, text)| file(new, name, text.as_str())));
-            copies::pg_witness(&survivor.witness_json, &survivor.host, old, new)?
+            let mut json = copies::pg_witness(&survivor.witness_json, &survivor.host, old, new)?;
+            // The script recognizes its earlier run by this file, so its step etcd3-tls must not change it.
+            if let Ok(port) = LoopbackPort::find(&json, &survivor.patroni_yml) {
+                port.serve(&mut json)?;
+            }
+            json
         } else {
             Document::parse(
                 "pg-witness.json",
@@ -222,6 +228,7 @@ impl Survivor {
     /// Returns `true` if the successor's script creates this file, which the survivor uses.
     fn is_installed_by_script(&self, path: &str) -> bool {
         match path.rsplit_once('/') {
+            _ if [LOOPBACK_KEY_PAIR, LOOPBACK_CERTIFICATE].contains(&path) => true,
             Some(("/etc/patroni", "config.yml" | "pg_basebackup" | "memory.conf")) => true,
             Some((
                 "/etc/patroni" | "/etc/pg-witness",

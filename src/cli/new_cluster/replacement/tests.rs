@@ -91,8 +91,12 @@ fn new_host_gets_the_files_of_new_cluster_but_can_create_nothing() {
         let (host, _) = new.split_once('=').unwrap();
         let both = |name| [&files, &fresh].map(|it| text(it, &format!("{host}/{name}")));
         let [json, expected] = both("pg-witness.json");
+        // On a new cluster, the install script adds this key.
+        let certificate = format!(r#", "cert_file": "{LOOPBACK_KEY_PAIR}""#);
+        assert_eq!(json.contains(&certificate), host != WITNESS);
+        let without_certificate = json.replace(&certificate, "");
         assert_eq!(
-            json.replace(",\n      \"bootstrap\": \"join\"", ""),
+            without_certificate.replace(",\n      \"bootstrap\": \"join\"", ""),
             expected
         );
         assert_ne!(json, expected);

@@ -80,6 +80,8 @@ require_earlier_steps
 
 update_wrappers
 prepare guard
+# The next pg-witness maintain lets Patroni use this key pair.
+prepare etcd3-key
 update_functions
 ! "$is_primary" || prepare rewind-slot
 

@@ -17,6 +17,7 @@ pub(super) fn steps(cluster: &NewCluster, host: &NewHost) -> Vec<Step> {
         let [database, rest_api] = ports;
         format!("admit {}/{} {database} {rest_api}", it.address(), it.bits())
     }));
+    witness.push("pg-witness prepare patroni.yml etcd3-tls".into());
     witness.push("systemctl enable --now pg-witness".into());
     let (before, after) = existing::steps(cluster, host);
     let mut steps = vec![

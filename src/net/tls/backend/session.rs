@@ -116,13 +116,17 @@ impl TlsSession {
     }
 
     /// Performs the handshake of a server. Sets `peer` if it succeeds with a client certificate.
+    /// `received` has the bytes that the caller has already read.
     pub async fn accept(
         tcp: &TcpStream,
+        mut received: Vec<u8>,
         identity: ServerIdentity,
         queue: HandshakeQueue,
         peer: &OnceCell<Box<PeerCertificate>>,
     ) -> Result<Self, TlsError> {
-        let received = receive(tcp).await?;
+        if received.is_empty() {
+            received = receive(tcp).await?;
+        }
         if received.first() != Some(&HANDSHAKE_RECORD) {
             return Err(TlsError::PlainText);
         }

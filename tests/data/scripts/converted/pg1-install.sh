@@ -62,6 +62,7 @@ add pg-witness pg-witness.json /etc/pg-witness/config
 add pg-witness cluster.crt /etc/pg-witness/cluster.crt
 admit 10.0.2.1 2222 5433 8008
 admit 10.0.3.9 2222 5433 8008
+pg-witness prepare patroni.yml etcd3-tls
 systemctl enable --now pg-witness
 
 # Patroni could not start PostgreSQL without a quorum.

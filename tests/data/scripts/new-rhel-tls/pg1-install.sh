@@ -52,6 +52,7 @@ for file in ca.crt server.crt server.key token; do add pg-witness $file /etc/pg-
 add pg-witness cluster.crt /etc/pg-witness/cluster.crt
 admit "$(lookup pg2.example.org)" 2222 5432 8008 8272
 admit "$(lookup witness.example.org)" 2222 5432 8008 8272
+pg-witness prepare patroni.yml etcd3-tls
 systemctl enable --now pg-witness
 
 # Start Patroni.

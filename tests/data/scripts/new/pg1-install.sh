@@ -52,6 +52,7 @@ add pg-witness cluster.crt /etc/pg-witness/cluster.crt
 admit 10.0.2.1 2222 5432 8008
 admit 10.0.3.9 2222 5432 8008
 admit 10.0.4.0/24 5432 8008
+pg-witness prepare patroni.yml etcd3-tls
 systemctl enable --now pg-witness
 
 # Start Patroni.

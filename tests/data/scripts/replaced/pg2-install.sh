@@ -68,6 +68,7 @@ add pg-witness orders.replaced /etc/pg-witness/orders.replaced
 add pg-witness cluster.crt /etc/pg-witness/cluster.crt
 admit 10.0.1.1 2222 5433 8008
 admit 10.0.3.9 2222 5433 8008
+pg-witness prepare patroni.yml etcd3-tls
 systemctl enable --now pg-witness
 
 # Create the first server's directories and configuration.
