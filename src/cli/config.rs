@@ -9,6 +9,7 @@ use serde_json::Value;
 use zeroize::Zeroizing;
 
 use super::failure::{Failure, UsageError};
+use super::new_cluster::admission;
 use super::output::print;
 use crate::host::{Document, patronictl, value};
 use crate::util::limits::PASSWORD_BYTES_MAX;
@@ -40,7 +41,7 @@ enum Action {
         #[arg(required = true, value_name = "KEY[=VALUE]")]
         pairs: Vec<String>,
     },
-    /// Add items at the start of a list, unless it has them.
+    /// Add items at the start of a list, unless it has them. In pg_hba, a record for all roles follows the one that rejects the cluster's roles.
     Add {
         file: PathBuf,
         #[arg(required = true, value_name = "KEY=ITEM")]
@@ -89,8 +90,12 @@ pub(super) fn main(args: &ConfigArgs) -> Result<(), Failure> {
                 pairs.iter().rev().try_for_each(|(key, text)| {
                     let item = document.typed(text)?;
                     let task = format!("add {} to {key}", value::flow(&item));
+                    let added = pairs.iter().filter(|it| it.0 == *key);
+                    let added =
+                        Result::<Vec<_>, _>::from_iter(added.map(|it| document.typed(it.1)))?;
                     Ok(document.change_list(key, &task, |list| {
-                        list.splice(..0, (!list.contains(&item)).then_some(item));
+                        let index = admission::position(&texts(list), &texts(&added));
+                        list.splice(index..index, (!list.contains(&item)).then_some(item));
                     })?)
                 })
             })
@@ -110,6 +115,10 @@ pub(super) fn main(args: &ConfigArgs) -> Result<(), Failure> {
             edit(file, |document| Ok(document.replace(key, &pairs)?))
         }
     }
+}
+
+fn texts(items: &[Value]) -> Vec<&str> {
+    Vec::from_iter(items.iter().map(|it| it.as_str().unwrap_or_default()))
 }
 
 fn split(pairs: &[String]) -> Result<Vec<(&str, &str)>, UsageError> {

@@ -152,11 +152,9 @@ pub(super) fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &Cluster
     )
 }
 
-/// Returns the keys of the section `probe` that verify the servers. The witness's probe sends no password, so
+/// Returns the keys of the section `probe` that verify PostgreSQL. The witness's probe sends no password, so
 /// it needs no file of the cluster's key pair.
 fn probe_tls(cluster: &NewCluster, host: &NewHost) -> String {
-    let identity = cluster.identity();
-    let trusted = format!("{CONFIG_DIRECTORY}/{}", identity.trusted);
     let database = cluster.verification(CONFIG_DIRECTORY);
     let mut keys = Vec::new();
     if cluster.is_server(host) || cluster.database_identity().is_some_and(|it| it.names_host) {
@@ -168,11 +166,6 @@ fn probe_tls(cluster: &NewCluster, host: &NewHost) -> String {
                 .map(|it| ("sslrootcert", it)),
         );
     }
-    keys.extend(
-        identity
-            .names_host
-            .then_some(("rest_api_ca_file", &*trusted)),
-    );
     String::from_iter(
         keys.iter()
             .map(|(key, value)| format!(",\n    \"{key}\": \"{value}\"")),

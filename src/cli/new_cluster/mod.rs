@@ -21,6 +21,7 @@ use crate::config::Env;
 use crate::host::key_pair;
 
 mod address;
+pub(super) mod admission;
 mod appliance_steps;
 pub mod args;
 mod existing;
@@ -75,7 +76,6 @@ fn write(cluster: &NewCluster, directory: &Path) -> Result<(), Failure> {
     let secrets = ClusterSecrets {
         write_check: role_password(),
         raft: password::generate(),
-        superuser: role_password(),
         rewind: role_password(),
         replication: role_password(),
         rest_api: password::generate(),

@@ -1,5 +1,6 @@
 //! Patroni's configuration for a server of a new cluster. Pure.
 
+use super::admission;
 use super::args::NewCluster;
 use super::existing::{self, ExistingServer, yaml_text};
 use super::host::NewHost;
@@ -41,20 +42,19 @@ const DOUBLED_LOCKS: &str = "
         # PostgreSQL's default, which Patroni would override with that of older versions.
         max_locks_per_transaction: 128";
 
+/// The first version of PostgreSQL that accepts a regular expression in `pg_hba.conf`.
+const HBA_PATTERN_VERSION: u8 = 16;
+
 const IGNORED_SLOTS: &str = "
     # Patroni drops an unknown slot unless it is ignored, and copies only those in slots.
     ignore_slots: [type: logical]";
-
-const UNCHECKED_NAME: &str = "
-  # With certfile, this omits only the check of the host name.
-  insecure: true";
 
 pub(super) const NO_BOOTSTRAP: &str =
     "# Without a section bootstrap, this server can only copy the database, never create one.\n";
 
 pub(super) fn text(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecrets) -> String {
     let (existing, port) = (cluster.existing.as_deref(), cluster.postgresql_port());
-    let (is_first, identity) = (cluster.has_database(server), cluster.identity());
+    let is_first = cluster.has_database(server);
     format!(
         include_str!("patroni.yml.in"),
         scope = cluster.name,
@@ -64,12 +64,8 @@ pub(super) fn text(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecr
         rest_api = server.address.with_port(REST_API_PORT),
         user = USER,
         rest_api_password = *secrets.rest_api,
-        certificate = path(identity.certificate),
-        key = path(identity.key),
-        trusted = path(identity.trusted),
         cluster_certificate = path(CLUSTER.certificate),
         cluster_key = path(CLUSTER.key),
-        unchecked_name = only_if(!identity.names_host, UNCHECKED_NAME),
         bootstrap = match existing {
             Some(_) if !is_first => NO_BOOTSTRAP.into(),
             _ => bootstrap(cluster, secrets),
@@ -128,11 +124,8 @@ fn logins(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
         let password = &*password.plain;
         format!("\n    {purpose}:\n      username: {role}\n      password: \"{password}\"{tls}")
     };
-    let superuser = match cluster.existing {
-        None => login("superuser", "postgres", &secrets.superuser),
-        Some(_) => "\n    superuser:\n      username: postgres".into(),
-    };
-    superuser
+    // Patroni logs in as the superuser only on the Unix socket, where the account `postgres` needs no password.
+    String::from("\n    superuser:\n      username: postgres")
         + &login(
             "replication",
             replication_role(cluster),
@@ -206,7 +199,8 @@ fn pg_ident(cluster: &NewCluster) -> Vec<String> {
 }
 
 /// Returns the lines of the list `pg_hba`. A record with a host name makes every login that reaches
-/// it wait for a reverse lookup, so the clients come first and the witness last.
+/// it wait for a reverse lookup, so the witness comes last, and the clients first if a pattern can exclude the
+/// cluster's roles.
 fn pg_hba(cluster: &NewCluster) -> Vec<String> {
     let record = |database: &str, role: &str, from: &str| {
         format!("- hostssl {database} {role} {from} scram-sha-256")
@@ -219,10 +213,18 @@ fn pg_hba(cluster: &NewCluster) -> Vec<String> {
     let from_servers = |database: &str, role: &str| {
         Vec::from_iter(servers.iter().map(|from| record(database, role, from)))
     };
-    let clients = cluster.clients.iter();
-    let clients =
-        clients.map(|it| record("all", "all", &format!("{}/{}", it.address(), it.bits())));
     let replication = replication_role(cluster);
+    let clients = |users: &str| {
+        let networks = cluster.clients.iter();
+        Vec::from_iter(
+            networks.map(|it| record("all", users, &format!("{}/{}", it.address(), it.bits()))),
+        )
+    };
+    let rejection = [
+        "# The cluster's roles can log in only from the servers. Admit clients below this record."
+            .into(),
+        format!("- {}", admission::rejection(replication)),
+    ];
     let local_replication = format!("- local replication {replication} peer map={IDENT_MAP}");
     let mut lines = Vec::new();
     match &cluster.existing {
@@ -230,12 +232,28 @@ fn pg_hba(cluster: &NewCluster) -> Vec<String> {
             lines.push("- local all all peer".into());
             lines.push(local_replication);
             lines.push("- local replication all peer".into());
-            let loopback = |from| format!("- host all all {from} scram-sha-256");
-            lines.extend(["127.0.0.1/32", "::1/128"].map(loopback));
-            lines.extend(clients);
+            let applications = |users: &str| {
+                let loopback = |from| format!("- host all {users} {from} scram-sha-256");
+                [
+                    ["127.0.0.1/32", "::1/128"].map(loopback).into(),
+                    clients(users),
+                ]
+                .concat()
+            };
+            let (before, after) = if has_names && cluster.postgresql >= HBA_PATTERN_VERSION {
+                (
+                    applications(&admission::other_roles(replication)),
+                    Vec::new(),
+                )
+            } else {
+                (Vec::new(), applications("all"))
+            };
+            lines.extend(before);
             lines.push("# The two servers.".into());
             lines.extend(from_servers("all", "all"));
             lines.extend(from_servers("replication", replication));
+            lines.extend(rejection);
+            lines.extend(after);
         }
         Some(server) => {
             lines.push("# These match only the new roles.".into());
@@ -245,6 +263,7 @@ fn pg_hba(cluster: &NewCluster) -> Vec<String> {
                 "postgres",
                 &format!("{REWIND_ROLE},{WRITE_CHECK_ROLE}"),
             ));
+            lines.extend(rejection);
             lines.push("# The server's own records.".into());
             lines.extend(
                 server
@@ -252,7 +271,7 @@ fn pg_hba(cluster: &NewCluster) -> Vec<String> {
                     .iter()
                     .map(|it| format!("- {}", yaml_text(it))),
             );
-            lines.extend(clients);
+            lines.extend(clients("all"));
         }
     }
     lines.push("# The probe with this role never logs in, and the role cannot exist.".into());

@@ -47,7 +47,7 @@ pub(super) fn sql(logins: &[[&str; 3]], wal_sender_timeout: &str) -> String {
     )
 }
 
-/// Patroni's environment has the superuser's password, and keeps these commits from waiting for a standby.
+/// Patroni's environment keeps these commits from waiting for a standby.
 pub(in crate::cli) fn main(args: &CreateRolesArgs) -> Result<(), Failure> {
     let statements = sql(&[[WRITE_CHECK_ROLE, "LOGIN", &args.verifier]], "'60s'")
         + &format!(

@@ -18,8 +18,6 @@ pub(super) const REWIND_ROLE: &str = "patroni_rewind";
 #[derive(Default)]
 pub(super) struct ClusterSecrets {
     pub(super) raft: Zeroizing<String>,
-    /// The password of `postgres`, which the cluster itself does not need. An existing server keeps its own.
-    pub(super) superuser: RolePassword,
     pub(super) rewind: RolePassword,
     pub(super) replication: RolePassword,
     pub(super) rest_api: Zeroizing<String>,

@@ -7,6 +7,7 @@ use super::*;
 use crate::cli::commands::Command;
 use crate::cli::parse::parsed;
 use crate::config::{self, Bind, ConfigSource, Env, PatroniFile};
+use crate::host::Document;
 
 pub(super) const ORDERS: &str = "orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9";
 
@@ -102,9 +103,8 @@ fn fast_failover_and_stall_failover_are_on_unless_declined() {
 fn tls_is_off_unless_requested() {
     for (option, effect) in [
         ("--tls", "sslmode: verify-full"),
-        ("--tls", "certfile: /etc/patroni/server.crt"),
+        ("--tls", "ssl_cert_file: /etc/patroni/server.crt"),
         ("--tls", "\"cert_file\""),
-        ("--tls", "verify required"),
         ("--tls", "subjectAltName=IP:10.0.3.9 "),
     ] {
         assert!(generated(option).contains(effect), "{effect}");
@@ -138,9 +138,18 @@ fn remote_logins_need_tls_and_only_the_servers_get_the_key() {
         let text = patroni::text(&cluster, &cluster.servers[0], &secrets);
         let unencrypted = text.lines().filter_map(|it| it.split_once("- host "));
         let sources = Vec::from_iter(unencrypted.filter_map(|it| it.1.split(' ').nth(2)));
-        assert_eq!(sources, ["127.0.0.1/32", "::1/128"]);
-        assert!(text.contains("ctl:\n  certfile: /etc/patroni/cluster.crt\n"));
-        assert_eq!(text.matches("sslmode: verify-").count(), 3);
+        assert_eq!(sources, ["all", "127.0.0.1/32", "::1/128"]);
+        let file = Document::parse("file", &text).unwrap();
+        for key in [
+            "restapi.certfile",
+            "restapi.cafile",
+            "ctl.certfile",
+            "ctl.cacert",
+        ] {
+            assert_eq!(file.text(key), Some("/etc/patroni/cluster.crt"), "{key}");
+        }
+        assert!(!file.has("postgresql.authentication.superuser.password"));
+        assert_eq!(text.matches("sslmode: verify-").count(), 2);
     }
 }
 
@@ -293,27 +302,33 @@ fn each_service_has_its_own_password_and_the_witness_has_none_of_them() {
     };
     let all = passwords("pg1");
     assert_eq!(all, passwords("pg2"));
-    assert_eq!(BTreeSet::from_iter(&all).len(), 5);
+    assert_eq!(BTreeSet::from_iter(&all).len(), 4);
     let [of_server, of_witness] =
         ["pg1", "witness"].map(|host| read(&format!("{host}/pg-witness.json")));
     let found_in = |text: &str| Vec::from_iter(all.iter().map(|it| text.contains(it)));
     // The etcd3 password comes first.
-    assert_eq!(found_in(&of_server), [true, false, false, false, false]);
-    assert_eq!(found_in(&of_witness), [false; 5]);
+    assert_eq!(found_in(&of_server), [true, false, false, false]);
+    assert_eq!(found_in(&of_witness), [false; 4]);
 }
 
 #[test]
-fn clients_precede_every_record_that_needs_a_reverse_lookup() {
-    let cluster =
-        ordered("a b=b.example c=c.example d=d.example --clients 10.1.0.0/16,10.2.0.7").unwrap();
-    let text = patroni::text(&cluster, &cluster.servers[0], &ClusterSecrets::default());
-    let order = [
-        "all all 10.1.0.0/16 ",
-        "all all 10.2.0.7/32 ",
-        "replicator c.example ",
-        " d.example ",
-    ];
-    assert!(order.map(|it| text.find(it).unwrap()).is_sorted(), "{text}");
+fn clients_get_none_of_the_clusters_roles_and_need_no_reverse_lookup_if_possible() {
+    let (server, rejection) = ("replicator c.example ", "write_check all reject");
+    let excluding = "all /^(?!(replicator|patroni_rewind|write_check)$) 10.1.0.0/16 ";
+    for (version, order) in [
+        (
+            15,
+            [server, rejection, "all all 10.1.0.0/16 ", " d.example "],
+        ),
+        (16, [excluding, server, rejection, " d.example "]),
+    ] {
+        let hosts = "b=b.example c=c.example d=d.example";
+        let words = format!("a {hosts} --clients 10.1.0.0/16 --postgresql {version}");
+        let cluster = ordered(&words).unwrap();
+        let text = patroni::text(&cluster, &cluster.servers[0], &ClusterSecrets::default());
+        assert!(order.map(|it| text.find(it).unwrap()).is_sorted(), "{text}");
+        assert_eq!(text.matches("10.1.0.0/16").count(), 1);
+    }
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! The certificates of a new cluster, and the names of their files.
 //!
-//! Every cluster has its own key pair, with which one Patroni logs in to the other. `--tls` changes only
-//! the certificate that a server presents. PostgreSQL can keep an operator's own certificate.
+//! Every cluster has its own key pair, which is the only one that the Patronis present to and accept from each
+//! other. A CA would also admit the witness, and Python rejects some CAs that PostgreSQL accepts. `--tls` changes
+//! the certificate of PostgreSQL, which can also keep an operator's own.
 
 use super::host::NewHost;
 use crate::net::tls::Issuer;

@@ -1,4 +1,4 @@
-//! Which certificate each port of a server presents, and how the other server verifies it. Pure.
+//! Which certificate PostgreSQL presents, and how the other server verifies it. Pure.
 
 use super::args::NewCluster;
 use super::tls::{CLUSTER, ISSUED, ISSUER_FILE, Identity, OwnCertificate, can_match_names};
@@ -11,8 +11,7 @@ pub(super) struct Verification {
 }
 
 impl NewCluster {
-    /// Returns the certificate that a server's REST API presents.
-    pub(super) fn identity(&self) -> Identity {
+    fn identity(&self) -> Identity {
         if self.tls { ISSUED } else { CLUSTER }
     }
 

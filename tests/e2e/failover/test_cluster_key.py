@@ -137,7 +137,7 @@ def test_key_is_changed_with_a_replica_and_a_failover_after_each_run(s):
 def test_change_finishes_after_a_single_failover_at_each_step(s):
     """The promoted server keeps the `primary_conninfo` of its stage, because no second failover restarts it."""
     certificates = {s.primary().host.path(CERTIFICATE).read_text()}
-    for runs_before in range(4):
+    for runs_before in (3, 2, 1):
         first, second = s.primary(), s.standby()
         files = [it.config.read_text() for it in (first, second)]
         shell(first, CREATE)
@@ -146,14 +146,12 @@ def test_change_finishes_after_a_single_failover_at_each_step(s):
             if number == runs_before:
                 cut_power(s)
                 await_redundancy(s)
+                assert "Finish that change" in refusal(s, node, CREATE)
             printed = services.run(s, node, INSTALL)
-            if FINISHED not in printed:
-                assert all("Finish that change" in refusal(s, it, CREATE) for it in (first, second))
         assert FINISHED in printed and [it.config.read_text() for it in (first, second)] == files
         assert_only_the_servers_have_the_key(s)
         certificates.add(first.host.path(CERTIFICATE).read_text())
-    assert len(certificates) == 5
-    cut_power(s)
+    assert len(certificates) == 4
 
 
 @scenario(**LIGHT, ends_degraded=True)
@@ -202,7 +200,6 @@ def test_key_and_ca_are_changed_with_tls(s):
     book.words["-o pg-witness"] = f"-o {primary.account}"
     book.words |= {"orders": str(s.generated), "/O=orders": "/O=x", "cp both.crt": f"cp {s.generated}/both.crt"}
     book.run(through=2)
-    proxies.reload()
     for name, member in s.members.items():
         book.hosts["HOST"] = member
         book.words |= {
@@ -212,11 +209,9 @@ def test_key_and_ca_are_changed_with_tls(s):
         book.follow_link("maintenance.md", "Renewing the certificates", [1, 2] if member is s.witness else None)
     book.words["cp both.crt"] = f"cp {s.generated}/ca.crt"
     for node in (primary, standby):
-        url = f"https://{generated.host_name(node.name)}:{REST_PORT}/"
-        command = f"curl -s --cacert {s.generated}/ca.crt {url}"
-        await_that(lambda command=command: s.client_host.shell(command, check=False).returncode == 0, 30, url)
+        login = f"host={generated.host_name(node.name)} sslmode=verify-full sslrootcert={s.generated}/ca.crt"
+        await_that(lambda it=login: s.client_host.shell(f"pg_isready -d '{it}'", False).returncode == 0, 30, login)
     book.follow_link("maintenance.md", "Changing the CA", [2])
-    proxies.reload()
     s.proxied.await_writes(30)
     assert_undisturbed(s, "change_s", began)
     for host in (s.client_host, *(it.host for it in s.members.values())):

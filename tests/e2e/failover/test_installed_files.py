@@ -33,6 +33,11 @@ EXPLAINED = {
     f"{PARAMETERS}.wal_keep_size": ("wal_keep_size replaces the rewind slot", "new converted"),
     f"{PARAMETERS}.max_replication_slots": ("room for ten consumers", "new"),
     f"{PARAMETERS}.max_wal_senders": ("room for ten consumers", "new"),
+    "bootstrap.dcs.postgresql.pg_hba": ("the cluster's roles log in only from the servers", "new converted"),
+    **{
+        f"postgresql.authentication.superuser.{key}": ("postgres has no password", "new")
+        for key in ("password", "sslmode", "sslrootcert")
+    },
 }
 
 OMITTED = "admit await_apt install_all_locales dnf dnf_install systemctl await await_patroni await_takeover"

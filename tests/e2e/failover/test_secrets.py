@@ -59,7 +59,7 @@ def test_no_password_and_no_row_crosses_the_network(s):
     s.client_host.shell(f"psql '{login} user=postgres' -c '-- {CONTROL}'")
     await_that(lambda: readable([CONTROL], capture.data()), 10, "the capture to contain an unencrypted query")
     assert capture.dropped() == 0 and all(capture.sent[it] > 100_000 for it in (RAFT_PORT, POSTGRES_PORT, REST_PORT))
-    assert len(secrets_of(s)) == 9
+    assert len(secrets_of(s)) == 8
     assert not readable([*secrets_of(s), ROW, "SCRAM-SHA-256$4096"], capture.data())
 
 

@@ -36,7 +36,9 @@ class HostNames(Addon):
     def install(self) -> None:
         for host in (self.cluster.client_host, *(member.host for member in self.cluster.members.values())):
             host.install("/etc/hosts", "127.0.0.1 localhost\n" + self.hosts_file(), mode="644")
-        self.cluster.client_host.shell(f"install -D -m 644 {self.cluster.generated}/ca.crt /etc/haproxy/ca.crt")
+        # The checks of version 0.10.0 verify the REST API.
+        if "ca-file" in (self.cluster.generated / "haproxy.cfg").read_text():
+            self.cluster.client_host.shell(f"install -D -m 644 {self.cluster.generated}/ca.crt /etc/haproxy/ca.crt")
         for name, node in self.cluster.nodes.items():
             node.host.shell(
                 f"cd {self.cluster.generated}/{name} && install -m 600 *.crt server.key token /etc/pg-witness/"

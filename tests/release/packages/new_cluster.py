@@ -158,7 +158,8 @@ def set_up_proxies(case: Case, primary: Machine, client: Machine, directory: Pat
     if "--clients" not in case.options:
         primary.type(allow.replace("10.0.4.0", client.address.rpartition(".")[0] + ".0"))
     client.put(directory / "orders", "/root/")
-    if case.tls:
+    # The checks of version 0.10.0 verify the REST API.
+    if "ca-file" in (directory / "orders/haproxy.cfg").read_text():
         client.type("install -D orders/ca.crt /etc/haproxy/ca.crt")
     for line in recipe("HAProxy")[0]:
         client.type(line)

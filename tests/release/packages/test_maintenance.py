@@ -27,7 +27,7 @@ pytestmark = pytest.mark.timeout(1200)
 CASE = Case(12, "--tls --stall-failover", at_once=True, generator=LATEST)
 #: For each password, a pattern that finds it in the configuration files. Three of them belong to roles.
 ROLES = {
-    "postgres": r'username: postgres\s+password: "(\w+)"',
+    "patroni_rewind": r'username: patroni_rewind\s+password: "(\w+)"',
     "replicator": r'username: replicator\s+password: "(\w+)"',
     "write_check": r'"write_check",\s+"password": "(\w+)"',
 }

@@ -47,7 +47,7 @@ def hosts(engine: Engine, case: Case) -> Iterator[list[Machine]]:
 def check_hosts(hosts: list[Machine], output: str) -> None:
     files = hosts[0].type("cat /etc/pg-witness/config /etc/patroni/config.yml")
     passwords = set(re.findall(r'password"?: "(\w+)"', files))
-    assert len(passwords) == 7
+    assert len(passwords) == 6
     for host in hosts:
         checked = host.type("pg-witness check-config")
         assert "\nok\n" in checked and "\nwarning: " not in checked, checked

@@ -262,8 +262,8 @@ def test_each_password_of_patroni_changes(d):
     logins = re.findall(r'username: (\w+)\s+password: "\w+"', primary.type("cat /etc/patroni/config.yml"))
     assert len(logins) == primary.type("cat /etc/patroni/config.yml").count("password:") >= 4
     with uninterrupted_writes(d, primary):
-        # Both services have the user `patroni`.
-        for login in ("etcd3", "REST API", *(it for it in logins if it != "patroni")):
+        # Both services have the user `patroni`. Only version 0.10.0 gives `postgres` a password, which nothing needs.
+        for login in ("etcd3", "REST API", *(it for it in logins if it not in ("patroni", "postgres"))):
             d.change_password(login, secrets.token_hex(24))
     # The old primary needs the new passwords to rejoin.
     assert d.await_redundancy()[0] is primary

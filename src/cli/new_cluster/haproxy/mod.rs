@@ -5,7 +5,6 @@ use super::args::NewCluster;
 use super::host::NewHost;
 use super::ports::REST_API_PORT;
 use super::text::only_if;
-use super::tls::Identity;
 use crate::config::Subnet;
 
 pub mod running;
@@ -19,8 +18,6 @@ pub(super) struct Proxy {
     command: String,
     scope: String,
     servers: Vec<Server>,
-    /// The certificate of the servers' REST API.
-    identity: Identity,
     clients: Vec<Subnet>,
     /// The address of ports 5000 and 5001.
     bind: String,
@@ -51,17 +48,9 @@ impl Server {
         )
     }
 
-    fn line_with_tls(&self, suffix: &str, identity: Identity) -> String {
-        let (mut line, address) = (self.line(suffix) + " check-ssl verify ", &self.address);
-        if identity.names_host {
-            line += &format!("required ca-file /etc/haproxy/{}", identity.trusted);
-            // HAProxy cannot match an IP address in a certificate.
-            line += only_if(address.is_name(), &format!(" verifyhost {address}"));
-        } else {
-            // A check contains no secret, and the proxy's host then needs no file.
-            line += "none";
-        }
-        line
+    /// A check contains no secret. Without verification, the proxy needs no file, and outlasts a change of the key.
+    fn line_with_tls(&self, suffix: &str) -> String {
+        self.line(suffix) + " check-ssl verify none"
     }
 }
 
@@ -72,7 +61,6 @@ impl Proxy {
             command: "new-cluster".into(),
             scope: cluster.name.clone(),
             servers: cluster.servers.iter().map(server).collect(),
-            identity: cluster.identity(),
             clients: cluster.clients.clone(),
             bind: cluster.witness.address.wildcard().into(),
         }
@@ -109,8 +97,8 @@ impl Proxy {
             bind = self.bind,
             plain = each(&|it| it.line("")),
             hosts = each(&|it| format!("{} port {}", it.line(""), it.port)),
-            with_tls = each(&|it| it.line_with_tls("", self.identity)),
-            recently = each(&|it| it.line_with_tls(RECENT, self.identity)),
+            with_tls = each(&|it| it.line_with_tls("")),
+            recently = each(&|it| it.line_with_tls(RECENT)),
             primary_rules = each(&primary_rules),
             standby_rules = each(&standby_rule),
         )

@@ -42,6 +42,8 @@ check_site() {
 
 # report_shared_tls HAS_TLS
 report_shared_tls() {
+    [ -z "$(print_shared_setting probe.rest_api_ca_file)" ] ||
+        echo "Note: the witness cannot probe this cluster's REST API until you remove probe.rest_api_ca_file, and reload."
     ca_file=$(print_shared_setting probe.sslrootcert)
     if [ -z "$ca_file" ]; then
         "$1" || return 0

@@ -9,11 +9,10 @@ use std::sync::Arc;
 use super::{Proxy, Server};
 use crate::cli::configured::cluster_named;
 use crate::cli::new_cluster::address::HostAddress;
-use crate::cli::new_cluster::tls::{CLUSTER, ISSUED};
-use crate::cli::new_cluster::{args, host::NewHost, ports::REST_API_PORT};
+use crate::cli::new_cluster::{admission, args, host::NewHost, ports::REST_API_PORT};
 use crate::cli::{Failure, dcs, group::Group, output::complain};
 use crate::config::{self, ConfigSource, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Env, Subnet, shown};
-use crate::host::{Document, paths::PATRONI_DIRECTORY};
+use crate::host::Document;
 use crate::patroni::{Key, MemberKey, has_nofailover, host_and_port};
 use crate::reactor::block_on;
 use crate::util::json::Object;
@@ -95,13 +94,10 @@ fn survey(
     hba.omitted.retain(|it| !hba.clients.contains(it));
     let options = args.clients.iter().map(|it| format!(" --clients {it}"));
     let options = String::from_iter(options.chain(args.bind.map(|it| format!(" --bind {it}"))));
-    let ca = format!("{PATRONI_DIRECTORY}/{}", ISSUED.trusted);
-    let has_ca = file.text("ctl.cacert") == Some(&ca);
     let proxy = Proxy {
         command: format!("haproxy-config{options}"),
         scope,
         servers,
-        identity: if has_ca { ISSUED } else { CLUSTER },
         clients: hba.clients,
         bind: args.bind.map_or(wildcard.into(), |it| it.to_string()),
     };
@@ -164,13 +160,18 @@ struct Hba<'a> {
 impl<'a> Hba<'a> {
     fn read(records: &[&'a str], replication_role: Option<&str>) -> Self {
         let (mut hba, mut rejected) = (Self::default(), Vec::new());
+        let other_roles = admission::other_roles(replication_role.unwrap_or_default());
         for record in records {
             let fields = Vec::from_iter(record.split_whitespace());
             let from = fields.get(3).copied().unwrap_or_default();
             // `None` is a keyword, a host name or an address with a netmask, and can match any network.
             let network = from.parse::<Subnet>().ok().filter(|_| from.contains('/'));
+            let is_generated =
+                |users| *record == format!("hostssl all {users} {from} scram-sha-256");
             match (fields.as_slice(), network) {
                 (["local" | "hostnossl", ..], _) => {}
+                // This record applies to every address, and so does not distinguish a network from the proxy.
+                _ if admission::rejected_role(record).is_some() => {}
                 _ if record.contains("reject") => rejected.push(network),
                 ([_, "replication", role, ..], _) if Some(*role) == replication_role => {
                     hba.servers.push(from);
@@ -182,7 +183,7 @@ impl<'a> Hba<'a> {
                     }
                 }
                 // The exact text excludes most of a converted server's own records, which new-cluster does not admit.
-                (_, Some(net)) if *record == format!("hostssl all all {from} scram-sha-256") => {
+                (_, Some(net)) if ["all", &other_roles].into_iter().any(is_generated) => {
                     let overlaps =
                         |it: Subnet| it.contains(net.address()) || net.contains(it.address());
                     if rejected.iter().any(|it| it.is_none_or(overlaps)) {

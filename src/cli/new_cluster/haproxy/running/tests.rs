@@ -104,6 +104,7 @@ fn unchanged_cluster_gets_the_generated_file() {
     for options in [
         "",
         "--tls",
+        "--postgresql 17 --clients 10.0.4.0/24",
         "--clients 10.0.1.1,10.0.0.0/8,fd00:4::/64,10.0.3.9",
     ] {
         let clusters = [
@@ -112,7 +113,8 @@ fn unchanged_cluster_gets_the_generated_file() {
             "orders pg1=fd00::2 pg2=fd00::1 witness=fd00::3",
         ];
         let clusters = clusters.map(|it| ordered(&format!("{it} {options}")).unwrap());
-        for cluster in clusters.into_iter().chain([cluster_with(options, "")]) {
+        let converted = cluster_with(options.trim_start_matches("--postgresql 17"), "");
+        for cluster in clusters.into_iter().chain([converted]) {
             let generated = Proxy::of(&cluster)
                 .text()
                 .replacen("new-cluster", "haproxy-config", 1);
