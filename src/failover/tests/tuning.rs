@@ -237,7 +237,7 @@ fn server_that_has_caught_up_is_named_until_its_patroni_uses_tls() {
         });
         let record = format!(r#""pg_witness_catch_up": {{"generated": {revision}}}"#);
         let map = r#""postgresql": {"pg_ident": ["patroni_local postgres replicator"]}"#;
-        case.set("config", &format!("{{{record}, {map}}}"));
+        case.set("config", format!("{{{record}, {map}}}"));
         let mut facts = case.facts();
         let store = (facts.raft.members[0].address.clone(), Default::default());
         facts.stores.extend(has_certificate.then_some(store));
