@@ -121,7 +121,9 @@ class AutoFailover(Contestant):
         self.rows(primary, f"SET password_encryption = 'scram-sha-256'; {role}", "postgres")
         self.rows(primary, "CREATE DATABASE app OWNER app", "postgres")
         addresses = [server.machine.address for server in self.servers]
-        conninfo = make_conninfo(documented_conninfo(), host=",".join(addresses), password=APPLICATION_PASSWORD)
+        conninfo = make_conninfo(
+            documented_conninfo(), host=",".join(addresses), password=APPLICATION_PASSWORD, channel_binding="disable"
+        )
         self.reads = make_conninfo(conninfo, target_session_attrs="prefer-standby")
         writer = Application("app", self.outside, self.folder, PAUSE_S)
         writer.conninfo, writer.patience_s = lambda _: conninfo, Options.statement_limit_s

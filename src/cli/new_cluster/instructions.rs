@@ -246,8 +246,10 @@ pub(super) fn create_certificate(cluster: &NewCluster, host: &NewHost, ca_file: 
     let (scope, directory, NewHost { name, address, .. }) =
         (&cluster.name, cluster.directory(), host);
     let kind = if address.is_name() { "DNS" } else { "IP" };
+    // A client of a local HAProxy verifies this address, which tells a server from the witness.
+    let proxied = only_if(cluster.is_server(host), ",IP:127.0.0.1");
     format!(
-        "{REQUEST} -days 825 -subj /CN={name} -addext subjectAltName={kind}:{address} \
+        "{REQUEST} -days 825 -subj /CN={name} -addext subjectAltName={kind}:{address}{proxied} \
          -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth \
          -CA {ca_file} -CAkey {scope}/ca.key \
          -keyout {directory}/{name}/server.key -out {directory}/{name}/server.crt"

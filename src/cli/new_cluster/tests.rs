@@ -106,6 +106,7 @@ fn tls_is_off_unless_requested() {
         ("--tls", "ssl_cert_file: /etc/patroni/server.crt"),
         ("--tls", "\"cert_file\""),
         ("--tls", "subjectAltName=IP:10.0.3.9 "),
+        ("--tls", "subjectAltName=IP:10.0.2.1,IP:127.0.0.1 "),
     ] {
         assert!(generated(option).contains(effect), "{effect}");
         assert!(!generated("").contains(effect), "{effect}");

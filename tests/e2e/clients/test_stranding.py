@@ -6,7 +6,6 @@ import select
 import socket
 import ssl
 import subprocess
-import textwrap
 import threading
 import time
 from contextlib import ExitStack, suppress
@@ -16,8 +15,16 @@ from types import SimpleNamespace
 import psycopg
 import pytest
 from framework import paths
+from framework.certificates import Authority
 from framework.network import Network
-from framework.patroni.drivers import JdbcApplication, NodeApplication, safe_timeouts
+from framework.patroni.drivers import (
+    TRUSTED_FILE,
+    JdbcApplication,
+    NodeApplication,
+    configure_pgbouncer,
+    pgbouncer_recipe,
+    safe_timeouts,
+)
 from framework.process import Process, await_that
 from kit.common import TARGETS
 from kit.debian import Archive, unpack
@@ -173,14 +180,7 @@ def _application(kind):
 
 
 def _pgbouncer(s, cleanup):
-    recipe = re.search(
-        r"^    \[databases\]\n(    .*\n)+", (paths.ROOT / "src/manual/clients.md").read_text(), re.MULTILINE
-    )[0]
-    (s.folder / "userlist.txt").write_text('"app" "PASSWORD"\n')
-    (s.folder / "pgbouncer.ini").write_text(
-        textwrap.dedent(recipe).replace("/etc/pgbouncer/", "") + "unix_socket_dir =\n"
-    )
-    s.folder.chmod(0o755)
+    configure_pgbouncer(s.folder, pgbouncer_recipe().replace(TRUSTED_FILE, str(Authority(s.folder).cert)), "PASSWORD")
     client = 'while :; do "$0" -X -d "host=127.0.0.1 port=6432 user=app password=PASSWORD" -c "SELECT 1"; done'
     for command in (["/usr/sbin/pgbouncer", "pgbouncer.ini"], ["sh", "-c", client, paths.POSTGRES_BIN / "psql"]):
         cleanup.callback(Process(command, s.folder / "pgbouncer.log", s.outside, "postgres", cwd=s.folder).kill)

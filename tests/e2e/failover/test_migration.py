@@ -105,6 +105,8 @@ def login_runbook(s):
     """These hosts lack the package, so its files are in a directory of the test."""
     deb.lay(s.folder / "package", b"", "1", "", "")
     words = {"CHECK_PASSWORD": "0123456789abcdef", "/usr/share/pg-witness": f"{s.folder}/package/usr/share/pg-witness"}
+    if s.options.patroni_defaults:
+        words[" channel_binding=require"] = ""
     return Runbook(s, "manual-setup.md", "Adding the login and the commit guard", words=words)
 
 

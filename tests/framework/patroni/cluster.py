@@ -173,9 +173,10 @@ class Cluster:
         return next(addon for addon in self.addons if isinstance(addon, kind))
 
     def conninfo(self, hosts: list[str], port: int = POSTGRES_PORT, **changes: Any) -> str:
-        """Returns the manual's connection string with these addresses."""
+        """Returns the manual's connection string with these addresses. Channel binding is used where possible, but
+        not required, because some scenarios have no TLS or trust a role."""
         return make_conninfo(installation.documented_conninfo(), host=",".join(hosts), port=port,
-                             password=APPLICATION_PASSWORD, **changes)
+                             password=APPLICATION_PASSWORD, **{"channel_binding": "prefer", **changes})
 
     def partners(self, member):
         return [other.raft_address for other in self.members.values() if other is not member]

@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import textwrap
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -13,6 +14,10 @@ from .cluster import APPLICATION_PASSWORD
 from .node import POSTGRES_PORT
 
 _JARS = ":".join(f"/usr/share/java/{name}.jar" for name in ("postgresql", "HikariCP", "slf4j-api", "slf4j-nop"))
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", _JARS]
+JDBC_QUERY = Path(__file__).with_name("Query.java")
+#: A client's copy of the certificate, as the manual names it.
+TRUSTED_FILE = "/etc/ssl/cluster.crt"
 _INSERT = INSERT.format(source="")
 
 
@@ -30,6 +35,30 @@ def safe_timeouts(driver: str) -> str:
     found = re.search(rf"^\| {driver} \| `(.*)` \|$", (paths.ROOT / "src/manual/clients.md").read_text(), re.MULTILINE)
     assert found, f"clients.md has no timeouts for {driver}"
     return found[1]
+
+
+def verifying_url(driver: str) -> str:
+    """Returns the manual's URL for HAProxy. It names `TRUSTED_FILE` if the driver needs a file."""
+    page = (paths.ROOT / "src/manual/clients.md").read_text()
+    found = re.search(rf"^\* (?:[^,\n]*[ ,] ?)?{driver}\b.*:\n\n +(\S+)$", page, re.MULTILINE)
+    assert found, f"clients.md has no URL for {driver}"
+    return found[1]
+
+
+def pgbouncer_recipe() -> str:
+    """Returns the manual's `pgbouncer.ini`."""
+    found = re.search(
+        r"^    \[databases\]\n(    .*\n)+", (paths.ROOT / "src/manual/clients.md").read_text(), re.MULTILINE
+    )
+    assert found, "clients.md has no pgbouncer.ini"
+    return textwrap.dedent(found[0])
+
+
+def configure_pgbouncer(directory: Path, recipe: str, password: str) -> None:
+    """Writes the files of a PgBouncer that runs in `directory`."""
+    (directory / "userlist.txt").write_text(f'"app" "{password}"\n')
+    (directory / "pgbouncer.ini").write_text(recipe.replace("/etc/pgbouncer/", "") + "unix_socket_dir =\n")
+    directory.chmod(0o755)
 
 
 def build_go_client(directory: Path) -> Path:
@@ -63,12 +92,7 @@ class JdbcApplication(Application):
 
     def _command(self) -> list[object]:
         return [
-            "java",
-            "-XX:TieredStopAtLevel=1",
-            "-XX:+UseSerialGC",
-            "-XX:-UsePerfData",
-            "-cp",
-            _JARS,
+            *JAVA,
             Path(__file__).with_name("PooledWriter.java"),
             self.name,
             self.journal,

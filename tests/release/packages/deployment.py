@@ -1,7 +1,6 @@
 """A generated cluster on hosts with systemd, and an application host with the proxies and drivers of `clients.md`."""
 
 import contextlib
-import re
 import subprocess
 from collections.abc import Container, Iterator
 from functools import reduce
@@ -9,9 +8,8 @@ from itertools import pairwise
 from pathlib import Path
 
 from framework import clock
-from framework.paths import ROOT
 from framework.patroni.application import TABLE, Application
-from framework.patroni.drivers import JdbcApplication, NodeApplication, safe_timeouts
+from framework.patroni.drivers import TRUSTED_FILE, JdbcApplication, NodeApplication, safe_timeouts, verifying_url
 from framework.patroni.runbook import blocks, password_keys, sets_variables, with_variables
 from framework.process import Process, await_that
 
@@ -26,6 +24,7 @@ from release.packages.new_cluster import (
     recipe,
     set_up,
     set_up_proxies,
+    trusted_file,
     wait,
 )
 from release.packages.test_readme import LIMIT_S, Machine, story
@@ -54,16 +53,12 @@ class Deployment:
     def start_writers(self) -> None:
         wait(self.members, lambda: query(self.outside, PRIMARY, TABLE))
         local = f"host=127.0.0.1 user=app password={PASSWORD}"
-        self.start_psycopg("psycopg", f"{local} port=5000 {safe_timeouts('psycopg')}")
+        self.start_psycopg("psycopg", f"{local} port=5000 channel_binding=require {safe_timeouts('psycopg')}")
         self.start_psycopg("pgbouncer", f"{local} port=6432 {safe_timeouts('psycopg').split()[0]}")
         self.start_psycopg("libpq", f"{self.case.addressed(recipe('libpq')[0][0])} password={PASSWORD}")
-        self.start_jdbc("jdbc", f"jdbc:postgresql://127.0.0.1:5000/app?{safe_timeouts('JDBC')}")
-        manual = (ROOT / "src/manual/clients.md").read_text()
-        plain, verified, for_node = re.findall(r"`([?&]?(?:sslmode|uselibpqcompat)=\S+)`", manual)
-        # The writers have the application host's network, but not its files.
-        verified = verified.replace("FILE", str(self.folder / "orders/ca.crt"))
-        tls = f"?{verified}{for_node}" if self.case.tls else plain
-        self.start_writer(NodeApplication("node", self), f"postgresql://app:{PASSWORD}@127.0.0.1:5000/app{tls}", 0.05)
+        self.start_jdbc("jdbc", f"{verifying_url('JDBC')}&{safe_timeouts('JDBC')}")
+        url = verifying_url("node-postgres").replace("app@", f"app:{PASSWORD}@")
+        self.start_writer(NodeApplication("node", self), url, 0.05)
         self.await_writes()
 
     def start_psycopg(self, name: str, conninfo: str) -> None:
@@ -76,6 +71,8 @@ class Deployment:
         self.start_writer(JdbcApplication(name, self), f"{url}&user=app&password={PASSWORD}", 0.4)
 
     def start_writer(self, writer: Application, conninfo: str, pause_s: float) -> None:
+        # The writers have the application host's network, but not its files.
+        conninfo = conninfo.replace(TRUSTED_FILE, str(self.folder / trusted_file(self.case)))
         writer.conninfo, writer.pause_s = lambda _: conninfo, pause_s
         writer.tell([])
         writer.start()

@@ -13,6 +13,7 @@ from contract import built
 from framework.network import Network
 from framework.paths import ROOT, pg_witness
 from framework.patroni import runbook
+from framework.patroni.drivers import TRUSTED_FILE
 from framework.process import await_that
 
 from release.packages.engine import Engine
@@ -149,6 +150,11 @@ def set_up(case: Case, hosts: list[Machine], package: Path, directory: Path) -> 
     return output
 
 
+def trusted_file(case: Case) -> str:
+    """Returns the generated certificate with which a client verifies the servers."""
+    return "orders/ca.crt" if case.tls else "orders/pg1/cluster.crt"
+
+
 def set_up_proxies(case: Case, primary: Machine, client: Machine, directory: Path) -> None:
     """Admits `client` as the application's host, and installs HAProxy and PgBouncer there."""
     (create, allow), timeouts = admission(), recipe("When an application host fails")[0]
@@ -164,6 +170,7 @@ def set_up_proxies(case: Case, primary: Machine, client: Machine, directory: Pat
     for line in recipe("HAProxy")[0]:
         client.type(line)
     client.type("apt install --no-install-recommends pgbouncer postgresql-client")
+    client.type(f"install -D -m 644 {trusted_file(case)} {TRUSTED_FILE}")
     client.write("/etc/pgbouncer/pgbouncer.ini", "\n".join([*recipe("PgBouncer")[0], ""]))
     client.write("/etc/pgbouncer/userlist.txt", f'"app" "{PASSWORD}"\n')
     client.type("systemctl restart pgbouncer")
