@@ -84,8 +84,7 @@ fn recent_failover(assessed: &ScopeAssessment) -> Option<String> {
     let (primary, previous) = scope.primary().zip(scope.previous_primary.as_ref())?;
     let is_recent = Duration::from_millis(scope.primary_since_ms?) <= FAILED_OVER_TIME;
     let last = scope.failovers.last();
-    let last =
-        last.filter(|it| it.from == Some(previous.to_string()) && it.to == primary.to_string())?;
+    let last = last.filter(|it| it.from == Some(previous.shown()) && it.to == primary.shown())?;
     let kind = match last.trigger {
         Some(Trigger::Switchover) => "switchover",
         Some(Trigger::Recovery) => return None,

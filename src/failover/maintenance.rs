@@ -16,7 +16,7 @@ use super::{
 use crate::config::ActionKind;
 use crate::patroni::Name;
 use crate::reactor::Instant;
-use crate::util::format::{ms, seconds};
+use crate::util::format::{in_sentence, ms, quotation, seconds};
 
 /// The time after which one host's maintenance is an alarm, and excuses nothing.
 const DURATION_MAX: Duration = Duration::from_secs(30 * 60);
@@ -185,7 +185,7 @@ impl MaintenanceFacts {
     /// Returns the alarms about runs that have failed.
     pub(super) fn alarms(&self, raft: &Raft) -> impl Iterator<Item = Note> {
         self.runs.iter().filter_map(|run| {
-            let why = run.failure.as_deref()?.trim_end_matches('.');
+            let why = quotation(run.failure.as_deref()?.trim_end_matches('.'));
             let server = run.server.clone().or(server_on(raft, &run.member));
             let host = label(server.as_ref(), &run.member);
             let mut text = format!("The maintenance of {host} has failed: {why}.");
@@ -194,7 +194,7 @@ impl MaintenanceFacts {
                     "Correct the cause that journalctl -u pg-witness-maintain shows on {host}. To repeat the \
                      maintenance, run on {host}"
                 ),
-                REPEAT.action(&[], REPEAT_COMMAND.into()),
+                REPEAT.action(&[], REPEAT_COMMAND),
             );
             if run.is_incomplete {
                 text += " Its packages may be half-installed.";
@@ -269,7 +269,7 @@ impl Maintenance {
         let is_primary_new = scope.primary_since_ms.is_some_and(|it| it < self.since_ms);
         // After a restart, only the trigger of a switchover is known.
         let is_requested = scope.failovers.last().is_some_and(|it| {
-            let is_from_here = it.from == self.server.as_ref().map(ToString::to_string);
+            let is_from_here = it.from == self.server.as_ref().map(Name::shown);
             it.is_of_maintenance || it.trigger == Some(Trigger::Switchover) && is_from_here
         });
         // A server is forgotten some time after its member key has expired.
@@ -298,5 +298,8 @@ fn server_on(raft: &Raft, member: &str) -> Option<Name> {
 }
 
 fn label(server: Option<&Name>, member: &str) -> String {
-    server.map_or_else(|| format!("the host {member}"), ToString::to_string)
+    server.map_or_else(
+        || format!("the host {}", in_sentence(member)),
+        ToString::to_string,
+    )
 }

@@ -63,6 +63,14 @@ impl State {
         ("stop failed", Self::StopFailed),
     ];
 
+    /// Returns the state as Patroni has reported it, for JSON and tables.
+    pub fn shown(&self) -> String {
+        match self {
+            Self::Other(text) => text.shown(),
+            known => known.to_string(),
+        }
+    }
+
     fn parse(text: String) -> Self {
         let known = Self::WORDS.into_iter().find(|(word, _)| *word == text);
         known.map_or_else(|| Self::Other(text.into()), |(_, state)| state)

@@ -5,10 +5,11 @@ use std::rc::Rc;
 
 use serde::{Serialize, Serializer};
 
-use crate::util::format::shown;
+use crate::util::format::{in_sentence, shown};
 
 /// The name of a server or a cluster, or another short text that Patroni wrote. Comparisons use the
-/// whole text. Every formatted form has a bounded length and no control characters.
+/// whole text. Every formatted form has a bounded length and no control characters. `Display` is for
+/// sentences, and quotes a text that is not one word.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name(Rc<str>);
 
@@ -16,6 +17,11 @@ impl Name {
     /// Returns the text as it is in the DCS. It is not safe to display.
     pub fn raw(&self) -> &str {
         &self.0
+    }
+
+    /// Returns the text for a command's argument, a label or a record, without quotation marks.
+    pub fn shown(&self) -> String {
+        shown(&self.0)
     }
 
     /// Compares two names as PostgreSQL compares those of standbys.
@@ -44,7 +50,7 @@ impl PartialEq<&str> for Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&shown(&self.0))
+        f.pad(&in_sentence(&self.0))
     }
 }
 

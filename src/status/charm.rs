@@ -151,7 +151,7 @@ fn status_of(cluster: &Assessment) -> String {
     let tolerant = cluster.failover.answer == FailoverAnswer::Yes;
     let mut topology: BTreeMap<String, CharmNode<'_>> = scopes()
         .flat_map(|scope| &scope.members)
-        .map(|member| (member.name.to_string(), node(member)))
+        .map(|member| (member.name.shown(), node(member)))
         .collect();
     let raft = &cluster.raft;
     let watcher = CharmNode {
@@ -243,7 +243,7 @@ fn address(member: &Server) -> String {
 
 fn host_of(server: &Server) -> String {
     let host = server.key.host.clone();
-    host.unwrap_or_else(|| server.name.to_string())
+    host.unwrap_or_else(|| server.name.shown())
 }
 
 fn host(address: &str) -> &str {

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use crate::util::limits::STATUS_TEXT_MAX;
+use crate::util::limits::{AUDIT_TEXT_MAX, STATUS_TEXT_MAX};
 pub use crate::util::text::capital;
 use crate::util::text::is_harmful;
+
+/// The characters that look like a space, but are no white space in Unicode.
+const BLANK_LETTERS: [char; 5] = ['\u{115f}', '\u{1160}', '\u{2800}', '\u{3164}', '\u{ffa0}'];
 
 /// Returns whole milliseconds, the unit of the status model.
 pub fn ms(time: Duration) -> u64 {
@@ -69,6 +72,26 @@ pub fn shown(text: &str) -> String {
         short.push('…');
     }
     short
+}
+
+/// Returns untrusted text between “ and ”, so that a reader cannot take it for a remedy of this host. The text
+/// can neither end the quotation, nor indent a wrapped line like a command.
+pub fn quotation(text: &str) -> String {
+    let text = harmless(text.chars().take(AUDIT_TEXT_MAX)).replace(['“', '”'], "\"");
+    let is_blank = |c: char| c.is_whitespace() || BLANK_LETTERS.contains(&c);
+    let words = Vec::from_iter(text.split(is_blank).filter(|it| !it.is_empty()));
+    format!("“{}”", words.join(" "))
+}
+
+/// Returns an untrusted name for use in a sentence. It is a [`quotation`] unless it is one plain word.
+pub fn in_sentence(name: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "_-.,:/@%+=*[]…".contains(c);
+    let name = shown(name);
+    if name.chars().all(is_plain) && !name.contains(BLANK_LETTERS) {
+        name
+    } else {
+        quotation(&name)
+    }
 }
 
 /// Replaces control characters, so that untrusted text stays on one line.

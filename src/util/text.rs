@@ -51,6 +51,16 @@ pub fn shell_word(text: &str) -> String {
     }
 }
 
+/// Quotes the last arguments of a command. `--` precedes them if one would be taken for an option.
+pub fn shell_operands(operands: &[&str]) -> String {
+    let end_of_options = operands
+        .iter()
+        .any(|it| it.starts_with('-'))
+        .then(|| "--".into());
+    let words = operands.iter().map(|it| shell_word(it));
+    Vec::from_iter(end_of_options.into_iter().chain(words)).join(" ")
+}
+
 /// Formats `host:port` as in a URL, with an IPv6 address in brackets.
 pub fn authority(host: &str, port: u16) -> String {
     match host.contains(':') {

@@ -22,6 +22,7 @@ pub(super) mod args;
 mod errors;
 pub(super) mod report;
 mod target;
+mod terminal;
 
 /// What a command asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -281,7 +282,7 @@ pub fn ask(place: &PagePlace, method: &str, path: &str) -> Result<Response, Fail
 
 fn request_path(place: &PagePlace, method: &str, path: &str) -> Result<Response, QueryFailure> {
     let server = place.server.origin();
-    let response = reactor::block_on(place.ask(method, path)).map_err(|error| {
+    let mut response = reactor::block_on(place.ask(method, path)).map_err(|error| {
         match TlsError::cause_of(&error) {
             None | Some(TlsError::Closed | TlsError::Timeout) => {
                 QueryFailure::NoWitness(Failure::Failed(format!(
@@ -307,6 +308,7 @@ fn request_path(place: &PagePlace, method: &str, path: &str) -> Result<Response,
         }
     })?;
     // 503 is a result: not alive, or too busy.
+    response.body = terminal::printable(&String::from_utf8_lossy(&response.body)).into();
     if matches!(response.code, 200 | 503) {
         return Ok(response);
     }

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::failover::{FailoverAnswer, Topic, WritesAnswer, WritesReason};
+use crate::util::format::in_sentence;
 use crate::util::json::Object;
 
 /// The state of one cluster, as the pg-witness on this host reports it.
@@ -118,6 +119,11 @@ impl ClusterReport {
         };
         let scopes = cluster.objects("postgresql");
         let scopes = scopes.filter(|it| !flag(it, "abandoned"));
+        let servers = Vec::from_iter(scopes.flat_map(|it| servers(&it, &raft)));
+        let is_damaged = |name: &&String| {
+            notes(Topic::ChecksumFailures).any(|it| text(&it, "subject") == in_sentence(name))
+        };
+        let damaged = servers.iter().map(|it| &it.name).filter(is_damaged);
         Some(Self {
             name: cluster.get(&["cluster"])?,
             no_failover: unless("failover", FailoverAnswer::Yes.as_str()),
@@ -125,7 +131,7 @@ impl ClusterReport {
             is_standby_cluster: text(&cluster.object("writes")?, "reason")
                 == WritesReason::StandbyCluster.as_str(),
             has_library_alarm: notes(Topic::LibraryUnloadable).next().is_some(),
-            damaged: Vec::from_iter(notes(Topic::ChecksumFailures).map(|it| text(&it, "subject"))),
+            damaged: damaged.cloned().collect(),
             incomplete_updates: cluster
                 .objects("incomplete-updates")
                 .map(|it| text(&it, "server"))
@@ -137,7 +143,7 @@ impl ClusterReport {
                 has_spare: flag(&raft, "survives-one-more-loss"),
                 is_isolated: raft.get::<u64>(&["reachable"]).is_some_and(|it| it <= 1),
             },
-            servers: scopes.flat_map(|it| servers(&it, &raft)).collect(),
+            servers,
         })
     }
 

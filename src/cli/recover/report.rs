@@ -14,7 +14,7 @@ use crate::raft::generation::Generation;
 use crate::reactor;
 use crate::status::table::{Columns, Style, wrap};
 use crate::transport::utility_client::NoReply;
-use crate::util::format::{capital, lsn, ms, seconds, shown};
+use crate::util::format::{capital, in_sentence, lsn, ms, seconds};
 use crate::util::logging::utc_seconds;
 
 fn line(text: &str) -> String {
@@ -82,13 +82,21 @@ fn describe(
 }
 
 fn servers(cluster: &PatroniCluster, reports: &Reports) -> String {
-    let standbys = Some(cluster.synchronous_standbys.join(", ")).filter(|it| !it.is_empty());
-    let known = |text: Option<&str>, other: &str| text.map_or(other.into(), shown);
+    let standbys = Vec::from_iter(
+        cluster
+            .synchronous_standbys
+            .iter()
+            .map(|it| in_sentence(it)),
+    );
+    let standbys = Some(standbys.join(", ")).filter(|it| !it.is_empty());
     let mut text = format!(
         "Last known primary of {}: {}. Synchronous standby: {}.",
-        shown(cluster.scope()),
-        known(cluster.last_primary.as_deref(), "unknown"),
-        known(standbys.as_deref(), "none"),
+        in_sentence(cluster.scope()),
+        cluster
+            .last_primary
+            .as_deref()
+            .map_or("unknown".into(), in_sentence),
+        standbys.as_deref().unwrap_or("none"),
     );
     if let Some(position) = cluster.lsn {
         let timeline = cluster.timeline.unwrap_or(1);
@@ -103,7 +111,7 @@ fn servers(cluster: &PatroniCluster, reports: &Reports) -> String {
     for name in cluster.servers.keys() {
         let state = ServerState::of(cluster, name, reports);
         table.row([
-            shown(name),
+            in_sentence(name),
             state.role.into(),
             or_dash(state.timeline.map(|it| it.to_string())),
             or_dash(state.lsn.map(lsn)),
@@ -148,7 +156,7 @@ pub(super) fn cost(found: &Inspection, standings: &[Standing]) -> String {
         .flat_map(|it| it.warnings.clone())
         .collect();
     for cluster in &found.clusters {
-        let scope = shown(cluster.scope());
+        let scope = in_sentence(cluster.scope());
         warnings.extend(cluster.is_paused.then(|| {
             format!("{scope} is paused, so Patroni neither starts nor demotes a server. Stop any other primary yourself.")
         }));
@@ -189,7 +197,7 @@ pub(super) fn unchanged(advice: &str) -> String {
 pub(super) fn plan(config: &ClusterConfig, primary: Option<&str>, names: &str) -> String {
     let mut out = format!(
         "\nNothing was changed. To make {} the primary:\n",
-        shown(names)
+        in_sentence(names)
     );
     out += &item(
         "1.",
@@ -205,7 +213,7 @@ pub(super) fn outcome(config: &ClusterConfig, recovery: &Recovery, names: &str) 
         "{}: recovered as generation {}, with this host as the only member. Only {} can become the primary.",
         config.name,
         recovery.generation,
-        shown(names)
+        in_sentence(names)
     );
     if let Some(archive) = &recovery.archive {
         let _ = write!(text, " The old state is archived in {}.", archive.display());
@@ -217,7 +225,7 @@ pub(super) fn outcome(config: &ClusterConfig, recovery: &Recovery, names: &str) 
 fn remaining_steps(names: &str, first: usize) -> String {
     let start = format!(
         "Start pg-witness on this host (systemctl start pg-witness, or start its container). Writes resume once Patroni on {} runs and its pg-witness is in the new group.",
-        shown(names)
+        in_sentence(names)
     );
     let others = "Start pg-witness on the other hosts, and follow its status there. An empty host joins automatically. A host with old state needs a reset; two such hosts can have a primary of their own until they reach this one.";
     item(&format!("{first}."), &start) + &item(&format!("{}.", first + 1), others)

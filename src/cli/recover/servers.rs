@@ -10,7 +10,7 @@ use crate::patroni::recovery::PatroniCluster;
 use crate::probe::ask::{ProbeOptions, ProbeRunner};
 use crate::probe::rest_api::{self, PatroniAnswer};
 use crate::reactor;
-use crate::util::format::shown;
+use crate::util::format::in_sentence;
 use crate::util::limits::STATUS_SERVERS_MAX;
 use crate::util::text::authority;
 
@@ -98,10 +98,10 @@ impl Reports {
             let report = self.get(choice.cluster, name);
             **name != choice.primary && report.is_some_and(|it| it.is_primary)
         };
-        let other = shown(choice.cluster.servers.keys().find(is_primary)?);
+        let other = in_sentence(choice.cluster.servers.keys().find(is_primary)?);
         Some(format!(
             "{other} is running as a primary, so promoting {} would cause split brain. Recover on {other}, or stop Patroni and PostgreSQL there",
-            shown(&choice.primary)
+            in_sentence(&choice.primary)
         ))
     }
 }

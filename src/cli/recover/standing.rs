@@ -8,7 +8,7 @@ use super::servers::Reports;
 use crate::driver::recover::Choice;
 use crate::patroni::ReportedRole;
 use crate::patroni::recovery::PatroniCluster;
-use crate::util::format::shown;
+use crate::util::format::in_sentence;
 
 /// A server's role, timeline and WAL position, and the origin of these values.
 pub(super) struct ServerState {
@@ -84,7 +84,7 @@ pub(super) struct Standing {
 
 impl Standing {
     pub(super) fn of(choice: &Choice<'_>, reports: &Reports, local: &LocalServer) -> Self {
-        let (cluster, name) = (choice.cluster, shown(&choice.primary));
+        let (cluster, name) = (choice.cluster, in_sentence(&choice.primary));
         let chosen = ServerState::of(cluster, &choice.primary, reports);
         let others = cluster.servers.keys().filter(|it| **it != choice.primary);
         let others: Vec<_> = others
@@ -115,7 +115,7 @@ impl Standing {
         if let Some(here) = here.filter(|_| reports.get(cluster, &choice.primary).is_none()) {
             warnings.push(format!(
                 "The server on this host is {}, and Patroni on {name} does not respond. There will be no primary until it does. To choose the server on this host, omit --primary.",
-                shown(here)
+                in_sentence(here)
             ));
         }
         Self {
@@ -131,7 +131,7 @@ impl Standing {
 }
 
 fn compare(choice: &Choice<'_>, chosen: &ServerState, others: &[(&str, ServerState)]) -> Answer {
-    let name = shown(&choice.primary);
+    let name = in_sentence(&choice.primary);
     let hint = if choice.is_last_primary() {
         format!(" {name} was the last known primary.")
     } else {
@@ -139,14 +139,14 @@ fn compare(choice: &Choice<'_>, chosen: &ServerState, others: &[(&str, ServerSta
     };
     let ahead = others.iter().find(|(_, it)| it.position() > chosen.end());
     if let Some((ahead, _)) = ahead.filter(|_| chosen.end().is_some()) {
-        return Answer::No(format!("{} is ahead of {name}.", shown(ahead)));
+        return Answer::No(format!("{} is ahead of {name}.", in_sentence(ahead)));
     }
     let is_behind = |other: &ServerState| other.end().is_some() && other.end() <= chosen.position();
     match others.iter().find(|(_, other)| !is_behind(other)) {
         _ if choice.cluster.servers.is_empty() => Answer::Unknown("No server is known.".into()),
         None => Answer::Yes,
         Some((other, state)) => {
-            let silent = state.end().map_or_else(|| shown(other), |_| name);
+            let silent = state.end().map_or_else(|| in_sentence(other), |_| name);
             Answer::Unknown(format!(
                 "Patroni on {silent} reports no WAL position, so the servers cannot be compared.{hint}"
             ))
@@ -156,7 +156,11 @@ fn compare(choice: &Choice<'_>, chosen: &ServerState, others: &[(&str, ServerSta
 
 /// Returns the reason to suspect that the chosen server lacks commits of another.
 fn doubt(choice: &Choice<'_>, chosen: &ServerState, other: &(&str, ServerState)) -> Option<String> {
-    let (cluster, primary, name) = (choice.cluster, shown(&choice.primary), shown(other.0));
+    let (cluster, primary, name) = (
+        choice.cluster,
+        in_sentence(&choice.primary),
+        in_sentence(other.0),
+    );
     let timelines = other.1.timeline.zip(chosen.timeline);
     if timelines.is_some_and(|(other, chosen)| other > chosen) {
         Some(format!(

@@ -4,6 +4,8 @@
 
 use serde::Serialize;
 
+use crate::util::format::harmless;
+
 /// One command that a remedy offers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -60,12 +62,14 @@ impl ActionKind {
         name
     }
 
-    pub(crate) fn action(self, arguments: &[&str], command: String) -> RemedyAction {
+    /// Every remedy's command passes here. A control character in a quoted value could hide its quotes on a
+    /// terminal, or act as a key when it is pasted.
+    pub(crate) fn action(self, arguments: &[&str], command: impl AsRef<str>) -> RemedyAction {
         let Self([name, helps, costs]) = self;
         RemedyAction {
             name,
             arguments: arguments.iter().map(|word| (*word).into()).collect(),
-            command,
+            command: harmless(command.as_ref().chars()),
             helps,
             costs,
         }

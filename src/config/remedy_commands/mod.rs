@@ -15,7 +15,7 @@ use super::source::variables::{ON_A_BOARD, PATRONI_CONFIGURATION};
 use super::{ClusterConfig, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Source};
 use crate::appliance::{host, remote};
 use crate::util::container::NAME as CONTAINER;
-use crate::util::text::shell_word;
+use crate::util::text::{shell_operands, shell_word};
 
 pub(super) mod action;
 
@@ -41,6 +41,17 @@ fn assignments(names: &[&str], env: &Env, process: &Process) -> String {
         Some(format!("{option}{name}={} ", shell_word(value)))
     };
     names.iter().filter_map(assignment).collect()
+}
+
+/// Returns a command's operands and the options in `config`, with a leading space. A scope, or an address
+/// that a peer has reported, can look like an option.
+fn with_config(operands: &[&str], config: &str) -> String {
+    let operands = shell_operands(operands);
+    if operands.starts_with('-') {
+        format!("{config} {operands}")
+    } else {
+        format!(" {operands}{config}")
+    }
 }
 
 /// One step of a remedy: an instruction, followed by a command if there is one.
@@ -305,16 +316,21 @@ impl Commands {
             ..
         } = self;
         let arguments = [member, about];
-        let [member, about] = arguments.map(shell_word);
-        let call = format!("{program} {} {member} {about}", kind.name());
+        let call = |options| {
+            format!(
+                "{program} {}{}",
+                kind.name(),
+                with_config(&arguments, options)
+            )
+        };
         let elsewhere = "run on a server that has pg-witness";
         let (how, command) = match (self.are_for_a_board(), self.has_password) {
             (true, true) => (
                 format!("{elsewhere}, with the password in FILE"),
-                format!("{call} --password-file FILE"),
+                call(" --password-file FILE"),
             ),
-            (true, false) => (elsewhere.into(), call),
-            (false, _) => (self.run(), format!("{before}{credentials}{call}{config}")),
+            (true, false) => (elsewhere.into(), call("")),
+            (false, _) => (self.run(), format!("{before}{credentials}{}", call(config))),
         };
         RemedyStep {
             how,
@@ -330,13 +346,8 @@ impl Commands {
             config,
             ..
         } = self;
-        let (name, word) = (kind.name(), shell_word(cluster));
-        // Patroni accepts a scope that looks like an option.
-        let command = if cluster.starts_with('-') {
-            format!("{before}{program} {name}{option}{config} -- {word}")
-        } else {
-            format!("{before}{program} {name}{option} {word}{config}")
-        };
+        let (name, operands) = (kind.name(), with_config(&[cluster], config));
+        let command = format!("{before}{program} {name}{option}{operands}");
         let (how, command) = match (self.engine, &self.unit) {
             (Some(engine), _) => (
                 self.run(),

@@ -1,7 +1,7 @@
 //! The commands that rebuild a Raft group which has lost its quorum.
 
-use super::{ActionKind, Commands, NAME, RemedyStep};
-use crate::util::text::shell_word;
+use super::{ActionKind, Commands, NAME, RemedyStep, with_config};
+use crate::util::text::{shell_operands, shell_word};
 
 impl Commands {
     /// Returns the step that previews a recovery on this data node.
@@ -34,15 +34,7 @@ impl Commands {
     }
 
     fn command_elsewhere(&self, name: &str) -> String {
-        let end_of_options = if self.cluster.starts_with('-') {
-            "-- "
-        } else {
-            ""
-        };
-        format!(
-            "{NAME} {name} {end_of_options}{}",
-            shell_word(&self.cluster)
-        )
+        format!("{NAME} {name} {}", shell_operands(&[&self.cluster]))
     }
 
     fn recover_command(&self, options: &str) -> String {
@@ -54,15 +46,7 @@ impl Commands {
             config,
             ..
         } = self;
-        let (start, word) = (
-            format!("{before}{credentials}{program}"),
-            shell_word(cluster),
-        );
-        // Patroni accepts a scope that looks like an option.
-        if cluster.starts_with('-') {
-            format!("{start} recover{options}{config} -- {word}")
-        } else {
-            format!("{start} recover{options} {word}{config}")
-        }
+        let operands = with_config(&[cluster], config);
+        format!("{before}{credentials}{program} recover{options}{operands}")
     }
 }

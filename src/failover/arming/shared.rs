@@ -3,6 +3,7 @@
 
 use super::{Arming, ArmingState, Disarmed};
 use crate::failover::{ArmingFinding, Findings, Raft, RaftMember, Scope};
+use crate::util::format::quotation;
 
 impl ArmingState {
     /// Returns `true` if the state can depend on this host's probes, and not only on the DCS.
@@ -51,7 +52,8 @@ impl Arming {
             (Err(own), _) if !is_local(own.0) => Err(own),
             (own, None) => own,
             (_, Some((ArmingState::Armed, _))) => Ok(()),
-            (_, Some((reason, why))) => Err((*reason, why.to_string())),
+            (Err(own), Some((reason, why))) if (own.0, &*own.1) == (*reason, why) => Err(own),
+            (_, Some((reason, why))) => Err((*reason, quotation(why))),
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::patroni::Name;
 use crate::patroni::settings::{FastFailoverSetting, StallTimeout};
 use crate::probe::write_check::{Stall, StallCause, WriteState};
 use crate::reactor::Instant;
-use crate::util::format::{ms, seconds};
+use crate::util::format::{ms, quotation, seconds};
 use crate::util::limits::SILENCE_CONFIRMATION_TIME;
 
 /// A stall that is this short although the check has waited for seconds was restarted by a flush.
@@ -165,7 +165,10 @@ fn check_servers(pair: &ServerPair<'_>, standbys: Standbys<'_>) -> Result<(), Di
         return Err((ArmingState::NoWriteCheck, why));
     };
     if let Some(error) = &of_primary.observer_error {
-        let why = format!("the write check cannot see what a commit waits for ({error})");
+        let why = format!(
+            "the write check cannot see what a commit waits for ({})",
+            quotation(error)
+        );
         return Err((ArmingState::NoWriteCheck, why));
     }
     if standbys.promotable_at(&standby.name).is_none() {

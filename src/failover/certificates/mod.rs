@@ -21,6 +21,7 @@ use super::{
 use crate::net::tls::PeerCertificate;
 use crate::patroni::{Key, Name};
 use crate::util::codes::codes;
+use crate::util::format::in_sentence;
 
 codes! {
     /// The use of a certificate.
@@ -183,7 +184,7 @@ pub(super) fn watch(facts: &Facts) -> Vec<WatchedCertificate> {
         for client in &store.clients {
             let certificate = client.certificate.as_ref();
             let Some((path, name)) = server_of(client) else {
-                let holder = Name::from(format!("{} at {host}", client.address));
+                let holder = Name::from(format!("{} at {host}", in_sentence(&client.address)));
                 all.extend(
                     certificate.map(|it| watched(CertificateKind::Etcd3Client, None, holder, it)),
                 );

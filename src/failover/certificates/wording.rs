@@ -4,6 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use super::{CertificateKind, CertificateState, WatchedCertificate};
 use crate::failover::{Level, Note, Remedy, Topic};
+use crate::util::format::quotation;
 use crate::util::logging::utc_seconds;
 
 /// The end of the year 9999, the latest expiry that X.509 can express.
@@ -27,26 +28,29 @@ impl WatchedCertificate {
 
     /// Returns the expiry and its consequence.
     pub(super) fn sentences(&self) -> String {
-        let (holder, name) = (&self.holder, &self.certificate.subject);
+        let (holder, name) = (&self.holder, quotation(&self.certificate.subject));
         let (subject, consequence) = match self.kind {
             CertificateKind::PatroniClient => (
-                format!("The etcd3 client certificate \"{name}\" of Patroni on {holder}"),
+                format!("The etcd3 client certificate {name} of Patroni on {holder}"),
                 "Patroni cannot reconnect to the DCS with it, which a failover can require",
             ),
             CertificateKind::Etcd3Server => (
-                format!("The certificate \"{name}\" of pg-witness's etcd3 port on {holder}"),
+                format!("The certificate {name} of pg-witness's etcd3 port on {holder}"),
                 "a Patroni with etcd3.cacert cannot reconnect to that port, which a failover can require",
             ),
             CertificateKind::Postgresql => (
-                format!("The certificate \"{name}\" of PostgreSQL on {holder}"),
+                format!("The certificate {name} of PostgreSQL on {holder}"),
                 "clients and standbys that verify it cannot connect to that server",
             ),
             CertificateKind::RestApi => (
-                format!("The certificate \"{name}\" of Patroni's REST API on {holder}"),
+                format!("The certificate {name} of Patroni's REST API on {holder}"),
                 "patronictl, load balancers and other servers that verify it cannot query that Patroni",
             ),
             CertificateKind::Etcd3Client => (
-                format!("The certificate \"{name}\" of the etcd3 client {holder}"),
+                format!(
+                    "The certificate {name} of the etcd3 client {}",
+                    holder.raw()
+                ),
                 "that client cannot connect",
             ),
         };
@@ -54,7 +58,7 @@ impl WatchedCertificate {
             UNIX_EPOCH + Duration::from_secs(self.certificate.expires_at_s.min(EXPIRY_S_MAX));
         let mut when = utc_seconds(expiry);
         if let Some(issuer) = &self.certificate.issuer {
-            when += &format!(" with its intermediate CA \"{issuer}\"");
+            when += &format!(" with its intermediate CA {}", quotation(issuer));
         }
         match self.state {
             CertificateState::Expired => format!("{subject} expired on {when}, so {consequence}."),

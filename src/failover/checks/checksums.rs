@@ -24,7 +24,7 @@ pub fn remedy(scope: &Scope, damaged: &Name) -> Option<Remedy> {
         "{name} may have the only good copy of those pages, so keep its data. Switch over to it, and then \
          follow the status. Run on a server"
     );
-    let (from, to) = (damaged.to_string(), name.to_string());
+    let (from, to) = (damaged.shown(), name.shown());
     Some(Remedy::running(
         &advice,
         scope.patronictl().switch_over(&from, &to),

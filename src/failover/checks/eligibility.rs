@@ -62,7 +62,7 @@ pub fn local_bar(scope: &Scope, member: &Server) -> Option<Diagnosis> {
                 "is excluded from promotion by the tag nofailover or failover_priority",
                 Remedy::running(
                     &format!("If {name} should take over, remove the tag. Run on {name}"),
-                    scope.patronictl().allow_promotion(&name.to_string()),
+                    scope.patronictl().allow_promotion(&name.shown()),
                 ),
             )
         })

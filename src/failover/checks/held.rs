@@ -3,7 +3,7 @@
 use crate::config::ActionKind;
 use crate::failover::{Diagnosis, Hold, Level, Note, Remedy, Scope, Server, Topic};
 use crate::patroni::Name;
-use crate::util::text::shell_word;
+use crate::util::text::shell_operands;
 
 pub fn is_held(scope: &Scope, server: &Server) -> bool {
     scope.holds.iter().any(|(it, _)| *it == server.name)
@@ -35,7 +35,7 @@ fn diagnosis(scope: &Scope, name: &Name, hold: &Hold) -> Diagnosis {
     let is_reused = scope.timeline().is_some_and(|it| it <= hold.timeline);
     let is_present = scope.members.iter().any(|it| it.name == *name && !it.gone);
     let action = if (hold.is_reverted_primary || is_reused) && is_present {
-        scope.patronictl().reinit(&name.to_string())
+        scope.patronictl().reinit(&name.shown())
     } else {
         let kind = ActionKind([
             "dcs delete",
@@ -43,8 +43,8 @@ fn diagnosis(scope: &Scope, name: &Name, hold: &Hold) -> Diagnosis {
             "Patroni rewinds that server, which deletes the commits that only it has.",
         ]);
         let key = Hold::key(scope.path.raw(), name.raw());
-        let command = format!("pg-witness dcs delete {}", shell_word(&key));
-        kind.action(&[&scope.name().to_string(), &name.to_string()], command)
+        let command = format!("pg-witness dcs delete {}", shell_operands(&[&key]));
+        kind.action(&[&scope.name().shown(), &name.shown()], command)
     };
     let runs = scope.config.catch_up.as_ref();
     let caution = if runs.is_some_and(|it| !it.is_due(name.raw(), false)) {

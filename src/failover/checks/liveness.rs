@@ -38,8 +38,7 @@ pub fn check(raft: &Raft, scope: &Scope, member: &Server) -> CheckFinding {
 /// Returns [`fault`] with its remedy.
 pub fn diagnosis(raft: &Raft, scope: &Scope, member: &Server) -> Option<Diagnosis> {
     let (name, cause) = (&member.name, fault(member)?);
-    let restart =
-        |advice: &str| Remedy::running(advice, scope.patronictl().restart(&name.to_string()));
+    let restart = |advice: &str| Remedy::running(advice, scope.patronictl().restart(&name.shown()));
     if member.has(Symptom::NotListening) {
         let advice = format!(
             "Restart PostgreSQL on {name}, which binds its addresses only when it starts. Run on a server"

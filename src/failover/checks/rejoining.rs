@@ -64,7 +64,7 @@ pub fn new_copy(scope: &Scope, server: &Server, advice: &str) -> Option<Remedy> 
             ),
             false => "",
         };
-        let action = scope.patronictl().reinit(&name.to_string());
+        let action = scope.patronictl().reinit(&name.shown());
         return Some(Remedy::running(
             &format!("{advice}.{caution} For that, run on a server"),
             action,

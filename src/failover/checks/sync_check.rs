@@ -6,6 +6,7 @@ use crate::failover::writes::Basis;
 use crate::failover::{
     Diagnosis, Facts, Level, Note, Remedy, Scope, Server, SyncState, Topic, Writes, WritesReason,
 };
+use crate::util::format::quotation;
 
 /// The time in which the check normally confirms a standby that the `sync` key has just named.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(10);
@@ -39,7 +40,8 @@ pub fn pending(scope: &Scope, standby: &Server) -> Option<Diagnosis> {
     if let Some(why) = &scope.sync_check.as_ref()?.detail {
         return Some(Diagnosis::new(
             format!(
-                "is not yet confirmed as synchronous: the sync check fails on {primary} ({why}){meanwhile}"
+                "is not yet confirmed as synchronous: the sync check fails on {primary} ({}){meanwhile}",
+                quotation(why)
             ),
             repair(why),
         ));
@@ -101,8 +103,9 @@ pub fn note(scope: &Scope) -> Option<Note> {
         .as_deref()
         .unwrap_or_default();
     let text = format!(
-        "The sync check cannot run on {} ({why}), so it cannot confirm a standby.",
-        primary.name
+        "The sync check cannot run on {} ({}), so it cannot confirm a standby.",
+        primary.name,
+        quotation(why)
     );
     let note = Note::new(Level::Warning, text).about(Topic::SyncCheckUnusable);
     Some(note.with_remedy(Remedy::from(repair(why))))

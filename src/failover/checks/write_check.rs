@@ -9,12 +9,15 @@ use crate::failover::{
 };
 use crate::patroni::Name;
 use crate::probe::write_check::WriteState;
+use crate::util::format::quotation;
 
 /// Returns the server's error or wait event in parentheses, with a leading space, or nothing.
 fn detail(server: &Server) -> String {
     let conclusion = server.write_checks.conclusion();
     let detail = conclusion.and_then(|it| it.report.detail.as_ref());
-    detail.map(|it| format!(" ({it})")).unwrap_or_default()
+    detail
+        .map(|it| format!(" ({})", quotation(it)))
+        .unwrap_or_default()
 }
 
 /// Returns the fault of the server's disk that the write check has found, in words that follow its name.
@@ -47,7 +50,7 @@ fn switch_over(scope: &Scope, primary: &Name, successor: &Server) -> Option<Reme
             "Switch over to {name}, which is in sync and can write. Then free space on {primary}, but delete \
              nothing in pg_wal. Run on a server"
         );
-        let (from, to) = (primary.to_string(), name.to_string());
+        let (from, to) = (primary.shown(), name.shown());
         Remedy::running(&advice, scope.patronictl().switch_over(&from, &to))
     })
 }
@@ -179,7 +182,7 @@ pub fn note(assessed: &ScopeAssessment) -> Option<Note> {
             login_advice(&detail(primary)),
         )
     } else {
-        let error = reports.find_map(|it| it.report.observer_error.as_ref())?;
+        let error = quotation(reports.find_map(|it| it.report.observer_error.as_ref())?);
         (
             format!("The write check cannot see what a commit on {name} waits for ({error})."),
             "Let its role execute pg_stat_get_activity",

@@ -10,7 +10,7 @@ use crate::patroni::release::{PatroniRelease, has};
 /// Returns the command that promotes a server whatever it lacks.
 pub(super) fn forced_failover(scope: &Scope, server: &Server) -> RemedyAction {
     if is_listed(scope, server) || has(server.key.release, PatroniRelease::FORCED_FAILOVER) {
-        scope.patronictl().force_failover(&server.name.to_string())
+        scope.patronictl().force_failover(&server.name.shown())
     } else {
         scope.patronictl().end_synchronous_mode()
     }

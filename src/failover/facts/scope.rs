@@ -7,7 +7,7 @@ use crate::failover::arming::KeyVersions;
 use crate::failover::{Failover, Patronictl};
 use crate::patroni::settings::{PostgresSettings, SynchronousCommit};
 use crate::patroni::{self, Cluster, ClusterState, Config, Name, ReportedRole, Sync, SyncMode};
-use crate::util::format::shown;
+use crate::util::format::in_sentence;
 
 /// The facts about one PostgreSQL cluster.
 #[derive(Debug, Clone, Default)]
@@ -92,7 +92,7 @@ impl Scope {
 
     /// Returns a name that distinguishes the cluster from those in other namespaces.
     pub fn title(&self) -> String {
-        shown(patroni::title(self.path.raw()))
+        in_sentence(patroni::title(self.path.raw()))
     }
 
     /// Returns the holder of the leader key.

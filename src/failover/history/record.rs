@@ -9,7 +9,7 @@ use serde::{Serialize, Serializer};
 use crate::patroni::{Requested, title};
 use crate::probe::printable_if_any;
 use crate::util::codes::codes;
-use crate::util::format::{bytes, lsn, seconds};
+use crate::util::format::{bytes, in_sentence, lsn, seconds};
 use crate::util::logging::utc;
 
 /// One change of primary.
@@ -245,7 +245,7 @@ impl FailoverCause {
 impl Failover {
     /// Returns a sentence that states why the primary changed, if that is known.
     pub fn explanation(&self) -> Option<String> {
-        let from = self.from.as_ref()?;
+        let from = in_sentence(self.from.as_ref()?);
         if let Some(evidence) = self.cause.evidence() {
             let action = if self.cause.is_stall() {
                 "Stall failover handed over"
@@ -288,11 +288,11 @@ impl Failover {
 /// The one line: `PRIMARY of orders: pg1 -> pg2, timeline 2, 18 s without a primary`.
 impl fmt::Display for Failover {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "PRIMARY of {}: ", title(&self.path))?;
+        write!(f, "PRIMARY of {}: ", in_sentence(title(&self.path)))?;
         if let Some(from) = &self.from {
-            write!(f, "{from} -> ")?;
+            write!(f, "{} -> ", in_sentence(from))?;
         }
-        f.write_str(&self.to)?;
+        f.write_str(&in_sentence(&self.to))?;
         if let Some(timeline) = self.timeline {
             write!(f, ", timeline {timeline}")?;
         }

@@ -3,6 +3,7 @@
 use crate::failover::checks::checksums;
 use crate::failover::{AuditFinding, Level, Note, Remedy, Scope, Topic};
 use crate::patroni::Name;
+use crate::util::format::quotation;
 
 /// The topics of the audit, each with its level and remedy.
 const TOPICS: [(Topic, Level, &str); 12] = [
@@ -95,20 +96,29 @@ impl Scope {
         found
     }
 
+    /// Returns the text of a finding, which is a quotation unless this member has made it.
+    pub fn text_of(&self, finding: &AuditFinding) -> String {
+        if self.audit.contains(finding) {
+            finding.text.clone()
+        } else {
+            quotation(&finding.text)
+        }
+    }
+
     /// Returns one note for each finding.
     pub fn audit_notes(&self) -> impl Iterator<Item = Note> {
         TOPICS.into_iter().flat_map(move |(topic, level, advice)| {
             self.audit_findings(topic).into_iter().map(move |found| {
                 let text = match topic {
                     Topic::AsynchronousCommits => {
-                        format!("Commits of {} do not wait for the standby.", found.text)
+                        format!("Commits of {} do not wait for the standby.", self.text_of(found))
                     }
                     Topic::LogicalSlotAtRisk => format!(
                         "A failover would lose these logical slots, because the standby has had no usable \
                          copy for 30 minutes: {}.",
-                        found.text
+                        self.text_of(found)
                     ),
-                    _ => found.text.clone(),
+                    _ => self.text_of(found),
                 };
                 let remedy = match (topic, &found.server) {
                     (Topic::ChecksumFailures, Some(server)) => checksums::remedy(self, server),

@@ -18,6 +18,7 @@ use crate::patroni::{Name, SyncMode};
 use crate::probe::transport::Protection;
 use crate::probe::{Health, ProbeAnswer};
 use crate::util::format;
+use crate::util::format::in_sentence;
 use crate::util::limits::{CLOCK_MIN, KV_BYTES_QUOTA, KV_BYTES_WARN, NOT_REPLICATED_TIME};
 use crate::util::limits::{CLOCK_SKEW_MS_MAX, OLDEST_VERSION};
 
@@ -193,7 +194,8 @@ pub fn of_disks(raft: &Raft) -> impl Iterator<Item = Note> {
 pub fn of_pysyncobj(raft: &Raft) -> Option<Note> {
     let old = raft.members.iter().filter_map(|member| {
         let version = member.version.as_deref()?;
-        (!keeps_its_term(version)?).then(|| format!("{version} on {}", member.address))
+        (!keeps_its_term(version)?)
+            .then(|| format!("{} on {}", in_sentence(version), member.address))
     });
     let old = old.collect::<Vec<_>>().join(", ");
     (!old.is_empty()).then(|| {

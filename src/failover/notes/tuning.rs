@@ -284,10 +284,7 @@ fn catch_up_due(scope: &Scope) -> Option<Note> {
         "An earlier version has generated the cluster.",
         "Each server keeps up to max_wal_size more WAL. Nothing restarts.",
     ]);
-    let action = kind.action(
-        &[&scope.name().to_string()],
-        format!("sh {}", catch_up::SCRIPT),
-    );
+    let action = kind.action(&[&scope.name().shown()], format!("sh {}", catch_up::SCRIPT));
     let advice = "See pg-witness help the-catch-up-script. With this version of pg-witness's package, run there";
     Some(note(
         Topic::CatchUpDue,

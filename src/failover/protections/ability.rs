@@ -14,6 +14,7 @@ use crate::patroni::State;
 use crate::patroni::settings::SynchronousCommit;
 use crate::probe::printable_if_any;
 use crate::probe::write_check::{WriteReport, WriteState};
+use crate::util::format::quotation;
 
 /// The beginning of the obstacle that an upgrade of Patroni removes.
 const OLD_PATRONI: &str = "the servers need Patroni 3.3.7, or 4.0.6 or later";
@@ -123,15 +124,17 @@ fn of_arming(raft: &Raft, assessed: &ScopeAssessment, state: ArmingState, why: &
 }
 
 fn of_sync_check(assessed: &ScopeAssessment) -> Ability {
-    let shared = assessed.scope.shared.iter().map(|(_, it)| it);
-    let mut all = [&assessed.findings].into_iter().chain(shared);
-    let obstacle = all.find_map(|it| it.sync_check_obstacle.as_deref());
-    obstacle.map_or(Ability::Able, unable_check)
+    let own = assessed.findings.sync_check_obstacle.as_deref();
+    let mut shared = assessed.scope.shared.iter();
+    let shared = shared.find_map(|(_, it)| it.sync_check_obstacle.as_deref().map(quotation));
+    own.or(shared.as_deref())
+        .map_or(Ability::Able, unable_check)
 }
 
 fn of_failed_mark(error: &str) -> Ability {
     unable_check(&format!(
-        "the probe's role cannot commit on the primary: {error}"
+        "the probe's role cannot commit on the primary: {}",
+        quotation(error)
     ))
 }
 
@@ -151,13 +154,16 @@ fn of_write_check(scope: &Scope) -> Ability {
 }
 
 fn of_untested(server: &Server, report: &WriteReport) -> Option<Ability> {
-    let (name, error) = (&server.name, report.detail.as_deref().unwrap_or_default());
+    let (name, error) = (
+        &server.name,
+        quotation(report.detail.as_deref().unwrap_or_default()),
+    );
     (report.state == WriteState::Untested)
         .then(|| unable_check(&format!("the check fails on {name}: {error}")))
 }
 
 fn unable_check(why: &str) -> Ability {
-    let advice = if why.starts_with(OLD_PATRONI) {
+    let advice = if why.contains(OLD_PATRONI) {
         UPGRADE_PATRONI.into()
     } else {
         sync_check::repair(why)
@@ -232,5 +238,9 @@ fn sync_check_obstacle(raft: &Raft, scope: &Scope) -> Option<String> {
         .as_ref()
         .filter(|it| it.state == SyncState::Unusable);
     let (server, error) = rejection.or_else(|| Some((primary, result?.detail.as_deref()?)))?;
-    Some(format!("the check fails on {}: {error}", server.name))
+    Some(format!(
+        "the check fails on {}: {}",
+        server.name,
+        quotation(error)
+    ))
 }

@@ -58,7 +58,7 @@ pub(super) fn ability(assessed: &ScopeAssessment) -> Ability {
         "A server has not loaded the commit guard.",
         cost,
     ]);
-    let action = kind.action(&[&scope.name().to_string()], command.into());
+    let action = kind.action(&[&scope.name().shown()], command);
     let advice = format!(
         "To accept this state, see pg-witness help turning-the-commit-guard-off. Otherwise run as root on {server}"
     );

@@ -2,7 +2,7 @@
 
 use crate::config::{ActionKind, DEFAULT_PATRONI_FILE, RemedyAction};
 use crate::util::format::shown;
-use crate::util::text::shell_word;
+use crate::util::text::{shell_operands, shell_word};
 
 /// `patronictl` for one PostgreSQL cluster.
 #[derive(Debug, Clone, Copy)]
@@ -274,13 +274,8 @@ impl Patronictl<'_> {
             "Its dynamic configuration and its history are deleted from the DCS.",
         ]);
         let group = self.citus().map(|(_, group)| format!(" --group {group}"));
-        let end_of_options = if self.name().starts_with('-') {
-            " --"
-        } else {
-            ""
-        };
-        let (name, group) = (shell_word(&self.name()), group.unwrap_or_default());
-        let command = format!("{} remove{group}{end_of_options} {name}", self.program());
+        let (name, group) = (shell_operands(&[&self.name()]), group.unwrap_or_default());
+        let command = format!("{} remove{group} {name}", self.program());
         kind.action(&[&self.name()], command)
     }
 

@@ -56,5 +56,5 @@ fn signalling(kind: ActionKind, scope: &Scope, server: &Name, steps: &str) -> Re
     let command = format!(
         r#"eval "$(pg-witness env{file})" && pid=$(head -n 1 "$PGDATA"/postmaster.pid) && {steps}"#
     );
-    kind.action(&[&scope.name().to_string(), &server.to_string()], command)
+    kind.action(&[&scope.name().shown(), &server.shown()], command)
 }

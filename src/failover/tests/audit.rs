@@ -180,11 +180,12 @@ fn alarm_is_shared_and_neither_changes_the_verdict_nor_disarms() {
         shared: vec![(String::new(), cluster.postgresql[0].findings.clone()); 2],
         ..Scope::default()
     };
-    assert!(
-        witness
-            .audit_notes()
-            .eq(cluster.alarms_of(AlarmGroup::Audit).cloned())
-    );
+    let quoted = |it: &Note| Note {
+        text: format!("“{}”", it.text),
+        ..it.clone()
+    };
+    let alarms = cluster.alarms_of(AlarmGroup::Audit);
+    assert!(witness.audit_notes().eq(alarms.map(quoted)));
 }
 
 #[test]

@@ -355,7 +355,7 @@ fn standby_that_a_failing_sync_check_refuses_is_a_no_with_the_cause() {
     };
     let verdict = case.judged().failover;
     assert_eq!(verdict.answer, FailoverAnswer::No);
-    assert!(verdict.sentence.contains("fails on a (permission denied"));
+    assert!(verdict.sentence.contains("fails on a (“permission denied"));
     assert!(format!("{verdict:?}").contains("Grant the missing privilege"));
 }
 

@@ -137,7 +137,7 @@ fn failed_run_is_an_alarm_that_leaves_the_verdict() {
         assert_eq!(cluster.failover, Case::healthy().judged().failover);
         let alarm = cluster.alarm().unwrap().with_next_step();
         assert!(
-            alarm.starts_with("The maintenance of b has failed: sh has failed."),
+            alarm.starts_with("The maintenance of b has failed: “sh has failed”."),
             "{alarm}"
         );
         assert!(alarm.ends_with("run on b: systemctl start pg-witness-maintain"));

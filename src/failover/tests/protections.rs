@@ -51,7 +51,7 @@ fn lapse_is_an_alarm_after_five_minutes_and_leaves_the_verdict() {
                     scope.mark.failure = Some("denied".into());
                 }
             },
-            "The mark cannot act, because the probe's role cannot commit on the primary: denied",
+            "The mark cannot act, because the probe's role cannot commit on the primary: “denied”",
         ),
         (WITNESS, third_server, "exactly two servers"),
         (
@@ -84,7 +84,7 @@ fn lapse_is_an_alarm_after_five_minutes_and_leaves_the_verdict() {
                 it.remembered =
                     |scope| share(scope, |it| it.sync_check_obstacle = Some("no role".into()))
             },
-            "The sync check cannot act, because no role",
+            "The sync check cannot act, because “no role”",
         ),
         (
             WITNESS,
@@ -95,7 +95,7 @@ fn lapse_is_an_alarm_after_five_minutes_and_leaves_the_verdict() {
                     })
                 }
             },
-            "because b is blind",
+            "because “b is blind”",
         ),
     ];
     for (this, change, words) in rows {

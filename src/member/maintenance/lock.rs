@@ -13,6 +13,7 @@ use pysyncobj::value::Value;
 use crate::failover::{Assessment, FailoverAnswer, HeldLock};
 use crate::kv::{Field, NewRecord, Record, Store};
 use crate::patroni::Name;
+use crate::util::format::harmless;
 
 /// The lock's key, outside Patroni's `/service` namespace.
 pub(crate) const KEY: &str = "/pg-witness/updating";
@@ -125,7 +126,7 @@ pub(super) fn held(record: Record<'_>, age: Duration) -> Option<HeldLock> {
     let server = record.text(Field::Server).filter(|it| !it.is_empty());
     let holder = LockHolder::parse(record.value()?);
     Some(HeldLock {
-        member: holder.address.into(),
+        member: harmless(holder.address.chars()),
         is_returning: holder.is_rebooting || record.text(Field::Command) == Some(ENDED),
         server: server.map(Name::from),
         duration: before.unwrap_or_default().saturating_add(age),

@@ -10,10 +10,11 @@ use std::rc::Rc;
 
 use pysyncobj::ids::majority_of;
 
-use crate::config::{PlacementConfig, VotePolicy, ZonePolicy, shown};
+use crate::config::{PlacementConfig, VotePolicy, ZonePolicy};
 use crate::failover::{Reason, Remedy, RemedyContext};
 use crate::member::{Member, RebuildReason};
 use crate::reactor::Instant;
+use crate::util::format::in_sentence;
 use crate::util::limits::{self, GONE_SERVER_TIME};
 
 /// Whether the witness shares a data node's zone, and whether its vote is needed and allowed.
@@ -141,7 +142,7 @@ impl Placement {
             Remedy::new(&format!("{first}{and}"), step)
         };
         if let (Some(zone), [_, ..]) = (&self.zone, self.sharing.as_slice()) {
-            let names: Vec<String> = self.sharing.iter().map(|name| shown(name)).collect();
+            let names: Vec<String> = self.sharing.iter().map(|name| in_sentence(name)).collect();
             let outcome = match self.withheld {
                 Some(Reason::SharedZone) => "it does not vote (zone_policy: enforce)",
                 _ => "a zone outage would take down both the server and this witness",
@@ -149,7 +150,7 @@ impl Placement {
             advice.push(Advice {
                 text: format!(
                     "this witness shares zone {} with {}: {outcome}",
-                    shown(zone),
+                    in_sentence(zone),
                     names.join(", ")
                 ),
                 remedy: Remedy::new("Move the witness to a zone of its own", None),

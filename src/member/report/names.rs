@@ -5,7 +5,7 @@ use pysyncobj::address::Address;
 
 use crate::member::Member;
 use crate::patroni::{api_host, host_and_port};
-use crate::util::format::shown;
+use crate::util::format::in_sentence;
 
 impl Member {
     /// Returns `NAME (ADDRESS)` if `text` is the address of a member whose host runs exactly one
@@ -39,7 +39,7 @@ impl Member {
             ];
             hosts.iter().flatten().any(|host| is_its_host(host))
         });
-        only(on_its_host).map(|server| shown(&server.name))
+        only(on_its_host).map(|server| in_sentence(&server.name))
     }
 }
 

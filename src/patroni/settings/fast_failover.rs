@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::values::{is_on, milliseconds};
-use crate::util::format::shown;
+use crate::util::format::in_sentence;
 use crate::util::json::Object;
 use crate::util::limits::{
     FAILURE_TIMEOUT_DEFAULT, FAILURE_TIMEOUT_MAX, FAILURE_TIMEOUT_MIN, STALL_TIMEOUT_MAX,
@@ -49,7 +49,7 @@ impl FastFailoverSetting {
             .iter()
             .find(|key| !matches!(key.as_str(), SWITCH | TIMEOUT | STALL_TIMEOUT))
         {
-            let key = shown(key);
+            let key = in_sentence(key);
             return Err(format!(
                 "pg_witness.{key} is unknown; the keys are {SWITCH}, {TIMEOUT} and {STALL_TIMEOUT}"
             ));
@@ -104,7 +104,7 @@ fn is_off(section: &Object<'_>, key: &str) -> bool {
 }
 
 fn invalid(section: &Object<'_>, key: &str, remedy: &str) -> String {
-    let value = scalar(section, key).map_or("not a single value".into(), |it| shown(&it));
+    let value = scalar(section, key).map_or("not a single value".into(), |it| in_sentence(&it));
     format!("pg_witness.{key} is {value}; {remedy}")
 }
 

@@ -160,7 +160,7 @@ impl<'a> ServerJson<'a> {
             state: if server.gone {
                 "gone".into()
             } else {
-                server.state().to_string()
+                server.state().shown()
             },
             host: key.host.as_deref(),
             port: key.port,

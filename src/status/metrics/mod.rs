@@ -405,12 +405,12 @@ fn certificates(overview: &Overview, out: &mut Families) {
     );
     for cluster in &overview.clusters {
         for watched in &cluster.certificates {
-            let path = watched.path.as_ref().map(ToString::to_string);
+            let path = watched.path.as_ref().map(|it| it.shown());
             let labels = [
                 ("cluster", &*cluster.cluster),
                 ("kind", watched.kind.as_str()),
                 ("path", &path.unwrap_or_default()),
-                ("holder", &watched.holder.to_string()),
+                ("holder", &watched.holder.shown()),
                 ("subject", &watched.certificate.subject),
             ];
             out.sample(&labels, watched.certificate.expires_at_s);

@@ -120,7 +120,7 @@ pub(super) fn primaries(overview: &Overview, out: &mut Families) {
     );
     for (labels, scope) in scopes(overview) {
         if let Some(primary) = scope.scope.primary() {
-            out.sample(&labels.and(&[("server", &primary.to_string())]), 1);
+            out.sample(&labels.and(&[("server", &primary.shown())]), 1);
         }
     }
     out.family(
@@ -186,7 +186,7 @@ pub(super) fn write_checks(overview: &Overview, out: &mut Families) {
     for (labels, scope) in scopes(overview) {
         for server in &scope.scope.members {
             if let Some(state) = server.write_checks.state() {
-                let name = server.name.to_string();
+                let name = server.name.shown();
                 out.sample(
                     &labels.and(&[("server", &name), ("state", state.as_str())]),
                     1,
@@ -309,7 +309,7 @@ impl ScopeLabels {
     fn of(cluster: &Assessment, assessed: &ScopeAssessment) -> Self {
         let (cluster, scope) = (cluster.cluster.clone(), &assessed.scope);
         let namespace = shown(namespace_of(scope.path.raw()));
-        Self([cluster, namespace, scope.name().to_string()])
+        Self([cluster, namespace, scope.name().shown()])
     }
 
     /// Returns the labels of a sample: these, followed by `more`.
@@ -347,7 +347,7 @@ pub(super) fn of_servers(
             let Some(value) = value(scope, member) else {
                 continue;
             };
-            out.sample(&labels.and(&[("server", &member.name.to_string())]), value);
+            out.sample(&labels.and(&[("server", &member.name.shown())]), value);
         }
     }
     out.text

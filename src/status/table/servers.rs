@@ -157,7 +157,7 @@ pub(super) fn state(member: &Server) -> String {
     match (member.gone, member.stale) {
         (true, _) => "no key".into(),
         (false, true) => "not reporting".into(),
-        (false, false) => member.state().to_string(),
+        (false, false) => member.state().shown(),
     }
 }
 

@@ -12,6 +12,7 @@ mod findings;
 mod formats;
 mod monitoring;
 mod schema;
+mod untrusted;
 
 /// A witness without a vote, of a cluster that needs it, or does not.
 fn without_vote(spare: usize) -> Overview {

@@ -59,7 +59,7 @@ def test_patronis_certificate_is_reported_by_the_peer_until_it_is_replaced(node,
         write_member_key(node, node.authority.issue("distant", days=31))
         await_watched(partner, {"distant": "patroni-client valid"})
         write_member_key(node, node.authority.issue("soon", days=29))
-        warning = 'client certificate "soon" of Patroni on pg2 expires on'
+        warning = "client certificate “soon” of Patroni on pg2 expires on"
         for member in (node, partner):
             await_watched(member, {"soon": "patroni-client expiring"})
             assert warning in command("status", member.file)[1]

@@ -29,6 +29,11 @@ def notes(s, member):
     return {it["reason"]: it["text"] for it in cluster(s, member)["notes"] if it.get("reason") in TOPICS}
 
 
+def without_quotation_marks(text):
+    """A host quotes the findings of the others."""
+    return text.replace("“", "").replace("”", "")
+
+
 def await_topics(s, topics, limit_s):
     await_that(
         lambda: all(set(notes(s, it)) == topics for it in hosts(s)),
@@ -152,7 +157,8 @@ def test_commits_that_do_not_wait_are_named_before_and_after_a_failover(s):
     for member in hosts(s):
         lines = member.host.shell("pg-witness status").stdout.splitlines()
         assert "Yes. Healthy" in lines[0]
-        assert "Note: Commits of database app do not wait for the standby. (see status -v)" in lines
+        note = "Note: Commits of database app do not wait for the standby. (see status -v)"
+        assert note in map(without_quotation_marks, lines)
     await_reason(s, "armed")
 
     # The test's application must lose nothing, so its open sessions keep waiting for the standby.
@@ -161,7 +167,9 @@ def test_commits_that_do_not_wait_are_named_before_and_after_a_failover(s):
     sql(s.primary(), "ALTER DATABASE app RESET synchronous_commit")
     for member in (s.witness, new):
         await_that(
-            lambda it=member: "commits of database app" in it.host.shell("pg-witness history").stdout,
+            lambda it=member: (
+                "commits of database app" in without_quotation_marks(it.host.shell("pg-witness history").stdout)
+            ),
             30,
             lambda it=member: it.host.shell("pg-witness history").stdout,
         )

@@ -200,7 +200,7 @@ def test_failed_update_is_an_alarm_and_prevents_the_switchover(s):
     await_redundancy(s)
     primary, standby = s.primary(), s.standby()
     assert services.attempt(s, standby, "pg-witness maintain -- false").returncode == 1
-    await_alarm(s, f"The maintenance of {standby.name} has failed: false has failed")
+    await_alarm(s, f"The maintenance of {standby.name} has failed: “false has failed")
     services.run(s, standby, "pg-witness maintain && pg-witness maintain --keep-patroni -- true")
     refused = services.attempt(s, primary, "pg-witness maintain --wait 15 -- true")
     assert refused.returncode == 3 and f"update of {standby.name} has not completed" in refused.stderr, refused
@@ -215,7 +215,7 @@ def test_failed_update_is_an_alarm_and_prevents_the_switchover(s):
         assert member.host.shell("pg-witness status --nagios", check=False).returncode == 1
     (s.folder / "continue").touch()
     assert services.finish(s, running)[0].returncode == 0
-    await_alarm(s, f"The maintenance of {primary.name} has failed: nothing was changed")
+    await_alarm(s, f"The maintenance of {primary.name} has failed: “nothing was changed")
     services.run(s, primary, "pg-witness maintain -- true")
     await_alarm(s, "")
     assert "which pg-witness maintain requested" in services.run(s, s.witness, "pg-witness history")
@@ -236,7 +236,7 @@ def test_only_a_run_with_work_interrupts_and_only_a_broken_host_blocks(s):
 
     problem = "echo a source is dead >&2; exit 113"
     assert services.attempt(s, standby, f"pg-witness maintain -- sh -c '{problem}'").returncode == 1
-    await_alarm(s, f"The maintenance of {standby.name} has failed: a source is dead")
+    await_alarm(s, f"The maintenance of {standby.name} has failed: “a source is dead")
     needless = services.attempt(s, standby, f"pg-witness maintain --unless '{problem}' -- false")
     assert needless.returncode == 1 and "needs no maintenance" in needless.stdout, needless
     assert "Switching over" in services.run(s, primary, "pg-witness maintain --unless false -- true")

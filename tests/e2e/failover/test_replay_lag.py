@@ -37,7 +37,7 @@ def cost_s(s, since):
 @scenario(**DISKS, fault=faults.DISK_HANGS, lasts_s=15, limit_s=30)
 def test_interrupted_primary_keeps_its_role(s, fault, lasts_s, limit_s):
     with lagging(s) as primary:
-        await_status(s, rf"(?s)not armed, because WAL replay on {s.standby()} lags.*Not armed, because WAL replay")
+        await_status(s, rf"(?s)not armed, because “?WAL replay on {s.standby()} lags.*Not armed, because “?WAL replay")
         began = clock.now()
         with fault(s, primary):
             s.endure(lasts_s - 1)

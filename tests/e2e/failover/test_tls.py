@@ -388,7 +388,7 @@ def test_tls_needed_certificates_expire(s: Cluster) -> None:
         _pki(s).install_identity(standby, f"{PATRONIS}/client", _pki(s).authority.issue("brief", valid_s=valid_s))
         standby.store.stop()
         standby.store.start()
-        subject = f'client certificate "brief" of Patroni on {standby.name}'
+        subject = f"client certificate “brief” of Patroni on {standby.name}"
         _await_verdicts(s, "Yes, in sync", f"{subject} expires on")
         _await_verdicts(s, "Unknown (certificate-expired)", f"{subject} expired on.*etcd3.cert", valid_s + NOTICE_S)
         _pki(s).install_identity(standby, f"{PATRONIS}/client", _pki(s).authority.issue("renewed"))

@@ -183,7 +183,7 @@ def lose_power_during_dpkg(d: Deployment, channels: Channels) -> None:
         wait(d.members, lambda: "Waiting" in journal(primary, began))
     await_that(lambda: "alarm" in channels.incidents(), 420, lambda: story(d.members), every_s=1)
     print(f"the alarm was notified {clock.now() - began:.0f} s after the power cut: {channels.nagios_line()}")
-    assert f"The maintenance of {standby.name} has failed: it was cut off" in channels.nagios_line()
+    assert f"The maintenance of {standby.name} has failed: “it was cut off" in channels.nagios_line()
     wait(d.members, lambda: "PgWitnessAlarm" in [it["labels"]["alertname"] for it in channels.alerts()])
     wait(d.members, lambda: f"update of {standby.name} has not completed" in journal(primary, began))
     assert d.await_redundancy()[0] is primary

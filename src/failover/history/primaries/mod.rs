@@ -383,7 +383,7 @@ impl Primaries {
     pub fn fill(&self, scope: &mut Scope, now: Instant, wall: SystemTime) {
         let newest = self.failovers.iter().rev();
         // A record has the displayed form of each name.
-        let recorded_path = scope.path.to_string();
+        let recorded_path = scope.path.shown();
         let newest = newest.filter(|it| it.path == recorded_path);
         scope.failovers = newest.take(FAILOVERS_SHOWN).cloned().collect();
         scope.failovers.reverse();
@@ -396,8 +396,8 @@ impl Primaries {
             // If the primary took over before this witness started, use the time in the history.
             let saved = || {
                 let last = scope.failovers.last();
-                let last = last
-                    .filter(|last| scope.primary().is_some_and(|it| it.to_string() == last.to))?;
+                let last =
+                    last.filter(|last| scope.primary().is_some_and(|it| it.shown() == last.to))?;
                 wall.duration_since(last.at).ok()
             };
             let since = seen.since.map(|since| now.saturating_duration_since(since));

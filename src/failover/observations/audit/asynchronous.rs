@@ -62,10 +62,10 @@ impl LastCommitters {
             .any(|it| it.server.as_ref() == scope.primary());
         let logical = is_unguarded.then_some(Loss::LOGICAL_REPLICATION);
         let settings = scope.audit_findings(Topic::AsynchronousCommits);
-        let settings = settings.first().map(|it| it.text.as_str());
+        let settings = settings.first().map(|it| scope.text_of(it));
         let parts = [
             self.logical.observe(logical, is_running, now),
-            self.settings.observe(settings, is_running, now),
+            self.settings.observe(settings.as_deref(), is_running, now),
         ];
         let parts = Vec::from_iter(parts.into_iter().flatten());
         self.list = (!parts.is_empty()).then(|| parts.join(", "));
