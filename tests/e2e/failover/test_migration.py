@@ -106,7 +106,7 @@ def login_runbook(s):
     deb.lay(s.folder / "package", b"", "1", "", "")
     words = {"CHECK_PASSWORD": "0123456789abcdef", "/usr/share/pg-witness": f"{s.folder}/package/usr/share/pg-witness"}
     if s.options.patroni_defaults:
-        words[" channel_binding=require"] = ""
+        words["channel_binding=require"] = ""
     return Runbook(s, "manual-setup.md", "Adding the login and the commit guard", words=words)
 
 
