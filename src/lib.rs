@@ -36,6 +36,7 @@ mod host;
 
 // The rules that override Patroni.
 pub mod interventions;
+pub mod seal;
 
 // One cluster's member: its I/O and its decisions.
 pub mod driver;

@@ -71,6 +71,11 @@ if [ "$1" -eq 0 ]; then
 fi
 
 %postun
+# After a downgrade, the other version's binary is in place. Version 0.10.0 lacks this command.
+if [ "$1" -ge 1 ] && ! /usr/bin/pg-witness seal --help >/dev/null 2>&1 && grep -Lsx -- - /etc/pg-witness/*.seal | grep -q .; then
+    echo 'pg-witness: WARNING: this version has no seal, so the other server ignores this one, and replication can stop.' \
+        'On the other server, run: pg-witness seal --accept-unsealed' >&2
+fi
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || :
 fi

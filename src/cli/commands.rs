@@ -22,6 +22,7 @@ use super::prepare::PrepareArgs;
 use super::query::args::{AliveArgs, FormattedArgs, ListArgs, StatusArgs, Target, WatchedArgs};
 use super::raft::RaftArgs;
 use super::recover::RecoverArgs;
+use super::seal::SealArgs;
 use super::update::UpdateArgs;
 use crate::config::ConfigSource;
 use crate::util::logging::LogFormat;
@@ -180,11 +181,19 @@ pub(super) enum Command {
     /// Change the key pair with which the servers verify each other.
     #[command(after_help = paragraphs(&[
         "Run the commands as root on a server. Create the pair once, copy it to the other members, and run install on \
-         each in turn until it reports that the member has finished. The command reloads Patroni, restarts nothing, \
+         each in turn until it reports that the member has finished. The command restarts neither Patroni nor PostgreSQL, \
          and can be run again after an interruption.",
         "See pg-witness help changing-the-clusters-key.",
     ]))]
     ClusterKey(KeyArgs),
+    /// Keep the witness from forging Patroni's configuration and member keys.
+    #[command(after_help = paragraphs(&[
+        "Run the command as root on both servers; a generated cluster does not need it. It keeps an existing secret, or \
+         else derives one from the cluster's key, or creates one that you copy. It restarts only the Raft member, \
+         and can be run again.",
+        "See pg-witness help adding-the-seal.",
+    ]))]
+    Seal(SealArgs),
     /// Switch this server's Patroni from raft to etcd3, or back.
     #[command(after_help = paragraphs(&[
         "Run the command as root on a server. Each run checks the server and the Raft group, prints the migration \

@@ -43,6 +43,7 @@ mod query;
 mod raft;
 mod recover;
 mod reset;
+mod seal;
 mod server_env;
 mod update;
 mod upload;
@@ -119,6 +120,7 @@ fn carry_out(command: Command, env: &Env) -> Result<ExitCode, Failure> {
             recover::main(&to_run(&args.cluster.config.source(), env)?, &args)
         }
         Command::ClusterKey(args) => cluster_key::main(&args),
+        Command::Seal(args) => seal::main(&args, env),
         Command::InstallCommitGuard(patroni) => prepare::install_commit_guard(&patroni.file),
         Command::Config(args) => config::main(&args),
         Command::Prepare(args) => prepare::main(&args),

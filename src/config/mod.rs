@@ -34,6 +34,7 @@ mod reload;
 mod remedy_commands;
 pub mod replaced;
 mod schema;
+pub mod seal;
 mod source;
 pub(crate) mod syntax;
 #[cfg(test)]
@@ -133,6 +134,8 @@ pub struct ClusterConfig {
     pub password_file: Option<PathBuf>,
     /// The digest of the Raft password that a replaced host knows; see [`replaced`].
     pub replaced_password: Option<String>,
+    /// The secrets with which the `etcd3` port seals values, if the server has any.
+    pub seal: Option<seal::SealSecrets>,
     /// How the member starts without Raft state; see S7 (voter eligibility).
     pub bootstrap: Bootstrap,
     /// How eagerly to start elections.

@@ -45,6 +45,22 @@ pub fn is_in_use(dir: &Path) -> bool {
     file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
+/// Returns the ID of the process that was the last to lock the folder.
+pub fn user_of(dir: &Path) -> Option<i32> {
+    std::fs::read_to_string(dir.join(LOCK))
+        .ok()?
+        .trim()
+        .parse()
+        .ok()
+}
+
+/// Returns `true` if version 0.10.0 or an earlier one was the last to lock the folder. Those versions write no line break
+/// after their process ID.
+pub fn was_downgraded(dir: &Path) -> bool {
+    let text = std::fs::read(dir.join(LOCK)).unwrap_or_default();
+    text.last().is_some_and(u8::is_ascii_digit)
+}
+
 /// Returns `true` if `directory` contains a log or a vote.
 pub fn has_state(directory: &Path) -> bool {
     let mut names = SEGMENTS.into_iter().chain([HARD_STATE]);
@@ -111,6 +127,8 @@ pub(super) fn is_our_file(name: &str) -> bool {
         "notified-writes",
         "repair-code",
         "replacement",
+        "seal",
+        "seal.new",
     ];
     let mut files = records
         .iter()

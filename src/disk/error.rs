@@ -80,7 +80,7 @@ pub enum DiskError {
 
 impl DiskError {
     /// Classifies an operating system error by its remedy.
-    pub(super) fn io(path: &Path, action: &'static str, error: &io::Error) -> Self {
+    pub(crate) fn io(path: &Path, action: &'static str, error: &io::Error) -> Self {
         let path = path.to_path_buf();
         match Errno::from_io_error(error) {
             // A file size limit (RLIMIT_FSIZE) counts as a full disk too.

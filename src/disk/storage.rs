@@ -171,10 +171,10 @@ impl Storage for RealStorage {
             .open(path)?;
         match file.try_lock() {
             Ok(()) => {
-                // Only for the operator: the lock is `flock`, not this text, for which a full disk
-                // may have no room.
+                // The lock is `flock`, not this text, for which a full disk may have no room. See
+                // `was_downgraded` for the line break.
                 let _ = file.set_len(0);
-                let _ = file.write_all(std::process::id().to_string().as_bytes());
+                let _ = file.write_all(format!("{}\n", std::process::id()).as_bytes());
                 Ok(Lock::Taken(Box::new(HeldLock(file))))
             }
             Err(fs::TryLockError::WouldBlock) => {

@@ -19,6 +19,7 @@
 //! * `joining`, `auto_vote`: join and leave the Raft group.
 //! * `self_addr`: checks that the configured address belongs to this witness.
 //! * `probing`, `history`: PostgreSQL probes and the failover history.
+//! * `seal`: the file with the state of the seal.
 //! * `port_tests`: tests a port on another member's behalf.
 //! * `handle`, `client`, `update_lock`: interfaces for status, the etcd API and updates.
 //! * [`offline`], [`recover`], `repair_requests`: `adopt`, `reset` and `recover`, by command or by
@@ -47,6 +48,7 @@ pub mod recover;
 pub(crate) mod repair_requests;
 mod replacement;
 mod run;
+pub(crate) mod seal;
 mod self_addr;
 mod sockets;
 mod timers;

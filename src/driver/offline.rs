@@ -11,7 +11,7 @@ use pysyncobj::ids::{EntryId, LogIndex};
 use super::error::StartError;
 use super::peer_status::DUPLICATE_CHECK_INTERVAL;
 use super::run::configured_members;
-use super::self_addr;
+use super::{seal, self_addr};
 use crate::config::ClusterConfig;
 use crate::disk::{self, DiskError, PeerEvidence, VoterStatus, Worker};
 use crate::member::eligibility::duplicate_address::{DuplicateAddress, DuplicateSearch};
@@ -117,5 +117,7 @@ pub async fn ensure_address_is_free(
 /// Fails if the state is in use by a running witness or cannot be moved.
 pub fn reset(config: &ClusterConfig) -> Result<PathBuf, DiskError> {
     // Do not read the state: it may be unreadable, and `reset` must work in that case too.
-    disk::set_aside(&config.data_dir, "reset")
+    let archive = disk::set_aside(&config.data_dir, "reset")?;
+    let failed = |error| DiskError::io(&config.data_dir, "write the seal's state in", &error);
+    seal::forget(config).map_err(failed).map(|()| archive)
 }

@@ -93,6 +93,7 @@ impl Driver {
         if *stale {
             let folder = set_aside_of(&self.worker, dir, "stale-past")?;
             *stale = false;
+            self.tell(|it| it.seal_mut().forget());
             log::error!(
                 "{}: this witness's Raft log is outdated, because the other members have continued without it; restarting with an empty log; the old log is kept in {}",
                 self.name,

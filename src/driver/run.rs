@@ -11,7 +11,7 @@ use smol::lock::Semaphore;
 
 use super::error::StartError;
 use super::liveness::ClusterProgress;
-use super::{Driver, history, self_addr};
+use super::{Driver, history, seal, self_addr};
 use crate::config::ClusterConfig;
 use crate::disk::{Condition, Recovered, VoterStatus, Worker};
 use crate::member::Member;
@@ -36,7 +36,14 @@ impl Driver {
         worker: &Worker,
     ) -> Result<Rc<Self>, StartError> {
         let (name, config): (Rc<str>, _) = (config.name.as_str().into(), Rc::new(config));
+        let was_downgraded = seal::was_downgraded(&config, worker).await;
         let (disk, recovered) = local_state::open(&config.data_dir, worker).await?;
+        let origin = match recovered.condition {
+            Condition::Fresh => seal::Origin::New,
+            _ if was_downgraded => seal::Origin::Downgraded,
+            _ => seal::Origin::Own,
+        };
+        let seal = seal::recall(&config, origin, worker).await;
         report_condition(&name, &recovered);
         let lost = recovered.set_aside;
         let fresh = recovered.checkpoint.is_none() && recovered.entries.is_empty();
@@ -75,6 +82,7 @@ impl Driver {
             reach_test: Semaphore::new(1),
             throttles: LogThrottles::default(),
         });
+        driver.tell(|it| *it.seal_mut() = seal);
         if fresh || driver.awaits_initial_members() {
             // Reinitialize the empty log: the configured members may have changed since the last
             // start.

@@ -14,6 +14,7 @@
 //! | [`old_primary`] | always | a server that may lack commits claims the free leader key, or one that `recover` has not chosen | refuses the key | S27, S28 | `old-primary-retakes-key` |
 //! | [`old_primary::held_key`] | always | Patroni overwrites another server's leader key without a condition | refuses that write | S19 | none |
 //! | [`old_primary::replaced_group`] | always | the Raft group that has replaced ours has another primary | shows a free leader key, and refuses every write | S28 | none |
+//! | [`seal`](crate::seal) | the file `CLUSTER.seal` | `config`, `members/*` or `failsafe` has a value that no server has written | hides that value, and restores the last verified `config` | S35 | `seal-not-verified` |
 //!
 //! Apart from these rules and Patroni's own writes, the leader key changes only when its `ttl` expires (S8), or
 //! when an operator runs `dcs delete` or `recover`. `cli::watch_shutdown` can abort a shutdown that Patroni has
@@ -21,7 +22,8 @@
 //!
 //! In each directory, `mod.rs` has the pure rule and the other files any I/O. `api::etcd3` turns a refusal into
 //! etcd's response. `failover::arming` decides whether fast and stall failover are armed, and when a stall
-//! has lasted long enough, because the status reports both. [`key_transfer`] has the writes that they share.
+//! has lasted long enough, because the status reports both. [`key_transfer`] has the writes that they share. The seal is a
+//! lower module, because the status and the probes also use it.
 
 pub(crate) mod commit_mark;
 mod fast_failover;

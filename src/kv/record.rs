@@ -29,6 +29,8 @@ pub enum Field {
     Settled,
     /// In the record of Patroni's `status` key, the mark as JSON.
     Mark,
+    /// The seal of a server's `etcd3` port; see [`crate::seal`].
+    Seal,
     /// The explanation of a check's result.
     Detail,
     /// The reason why the member that ran a write check could not observe its session.
@@ -73,6 +75,7 @@ impl Field {
             Self::Written => "written",
             Self::Settled => "settled",
             Self::Mark => "mark",
+            Self::Seal => "seal",
             Self::Detail => "detail",
             Self::ObserverError => "observer_error",
             Self::StillCommits => "still_commits",

@@ -54,8 +54,8 @@ pub struct Target {
     pub conn_url: Rc<str>,
     /// The same for `api_url`.
     pub api_url: Option<Rc<str>>,
-    /// Whether the probe's role may not exist yet. The server is then probed without a login,
-    /// because PostgreSQL would log each attempt as a failure.
+    /// Whether the server is probed without a login. Either the probe's role may not exist yet, so that
+    /// PostgreSQL would log each attempt as a failure, or the address may be forged.
     pub defers_login: bool,
     /// Whether the dynamic configuration has the slot for `pg_rewind`, which the probe's login then advances.
     pub has_rewind_slot: bool,

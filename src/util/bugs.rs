@@ -67,6 +67,8 @@ bugs! {
     ReleaseWithoutSettling = "release-without-settling",
     /// Any member may create a free leader key, as with etcd (S27).
     OldPrimaryRetakesKey = "old-primary-retakes-key",
+    /// A seal is accepted whichever secret has made it (S35).
+    SealNotVerified = "seal-not-verified",
     /// A recovered group treats members of the old group as its own (S28).
     OldMemberAdmitted = "old-member-admitted",
     /// A recovery keeps the old `sync` key, and names no primary (S28).

@@ -31,7 +31,7 @@ FORMS = [
     "new-cluster orders pg1=10.77.0.11 pg2=10.77.0.12 witness=10.77.0.13", "checkpoint missing.yml",
     "env missing.yml", "watch-shutdown missing.yml", "replace-host pg2", "replace-host witness=10.77.0.14",
     "end-readers missing.yml", "install-commit-guard missing.yml", "maintain -c missing.yml",
-    "wrap-postgres missing.yml", "cluster-key create", "check-hold missing.yml",
+    "wrap-postgres missing.yml", "cluster-key create", "seal -c missing.json", "seal --accept-unsealed -c missing.json main", "check-hold missing.yml",
     "config get missing.yml a --if-exists", "config replace missing.yml a=b --in a", "prepare missing.yml",
     "create-roles a b --patroni missing.yml",
     "archive-wal missing --pgbackrest-stanza orders --lock-dir missing --patroni missing.yml",

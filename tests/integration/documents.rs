@@ -110,6 +110,7 @@ const IMPURE: &[&str] = &[
     "src/cli/new_cluster/this_host.rs",
     "src/config/appliance/card.rs",
     "src/config/replaced.rs",
+    "src/config/seal.rs",
     "src/config/source/file.rs",
     "src/config/source/service.rs",
     "src/daemon/",

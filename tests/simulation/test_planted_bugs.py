@@ -19,6 +19,7 @@ UNIT_TESTS = {
     "mark-ignored": "server_without_the_mark_leads_only_if_it_is_untested_or_chosen",
     "refusal-forgotten": "server_that_has_lacked_the_mark_needs_proof_or_force",
     "last-copy-rewound": "either_server_is_held_if_the_other_is_forced",
+    "seal-not-verified": "forger_never_changes_what_a_server_shows",
     "verdict-needs-spare-vote": "says_whether_a_failover_would_work",
     "verdict-ignores-early-expiry": "the_answer_holds_beyond_the_store",
     "verdict-ignores-partition": "the_answer_holds_beyond_the_store",

@@ -100,6 +100,7 @@ impl Setup<'_> {
             password: None,
             password_file: None,
             replaced_password: None,
+            seal: None,
             bootstrap: Bootstrap::New,
             election: match self.reluctant {
                 true => Election::Reluctant,

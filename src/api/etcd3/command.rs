@@ -29,8 +29,50 @@ pub fn put(
     condition: Option<&WriteCondition>,
     now: Stamp,
 ) -> Arc<[u8]> {
-    let stored = stored(Value::str(value), created(old, now), lease, now);
+    put_sealed((key, value), None, old, lease, condition, now)
+}
+
+/// Returns the command of [`put`], with the text of a `seal`.
+pub fn put_sealed(
+    (key, value): (&str, &str),
+    seal: Option<&str>,
+    old: Option<Record<'_>>,
+    lease: KeyLease,
+    condition: Option<&WriteCondition>,
+    now: Stamp,
+) -> Arc<[u8]> {
+    let mut stored = stored(Value::str(value), created(old, now), lease, now);
+    if let Some(seal) = seal {
+        stored = stored.text(Field::Seal, seal);
+    }
     command::set(&key.into(), &stored.build(), &arguments(condition))
+}
+
+/// Writes a key without a lease, and with a `seal`. Without a `condition`, the write has no effect if the key has changed
+/// since `old` was read.
+pub fn put_lasting(
+    (key, value): (&str, Option<&str>),
+    seal: &str,
+    old: Option<Record<'_>>,
+    condition: Option<&WriteCondition>,
+    now: Stamp,
+) -> Arc<[u8]> {
+    let value = value.map_or(Value::None, Value::str);
+    let stored = stored(value, created(old, now), None, now).text(Field::Seal, seal);
+    let arguments = condition.map_or_else(|| unless_changed(old), |it| arguments(Some(it)));
+    command::set(&key.into(), &stored.build(), &arguments)
+}
+
+/// Deletes a key, unless it has changed since `old` was read.
+pub fn delete_unchanged(key: &str, old: Record<'_>) -> Option<Arc<[u8]>> {
+    Some(command::delete(&key.into(), &[old.unless_changed()?]))
+}
+
+fn unless_changed(old: Option<Record<'_>>) -> Vec<(&'static str, Value)> {
+    match old {
+        Some(old) => Vec::from_iter(old.unless_changed()),
+        None => arguments(Some(&WriteCondition::Absent)),
+    }
 }
 
 /// Writes Patroni's `status` key with a `mark`, unless the key has changed since `old` was read. The Raft
@@ -43,10 +85,7 @@ pub fn put_status(
     now: Stamp,
 ) -> Arc<[u8]> {
     let mut stored = stored(Value::str(value), created(old, now), None, now);
-    let mut arguments = match old {
-        Some(old) => Vec::from_iter(old.unless_changed()),
-        None => arguments(Some(&WriteCondition::Absent)),
-    };
+    let mut arguments = unless_changed(old);
     if let Some(mark) = mark {
         stored = stored.text(Field::Mark, mark);
         arguments.push(unchanged_since(read_at, &[leader_key]));
@@ -79,13 +118,17 @@ pub fn renew(
 ) -> Option<Arc<[u8]>> {
     let field = |field| old.get(field).cloned();
     let written = field(Field::Written).or_else(|| field(Field::Index))?;
-    let stored = stored(
+    let mut stored = stored(
         field(Field::Value)?,
         field(Field::Created)?,
         Some(lease),
         now,
     )
     .with(Field::Written, written);
+    // The seal is only copied, because anyone may have written the value (S35).
+    if let Some(seal) = field(Field::Seal) {
+        stored = stored.with(Field::Seal, seal);
+    }
     let unchanged = [old.unless_changed()?];
     Some(command::set(key, &stored.build(), &unchanged))
 }

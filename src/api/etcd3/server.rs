@@ -25,6 +25,7 @@ pub async fn serve(
 ) {
     let name = interventions.driver.name.clone();
     let service = Rc::new(Etcd3Service::new(interventions, &config));
+    let _sealing = reactor::spawn(service.clone().keep_sealed());
     let report = |tls| reactor::spawn(report_certificate(service.member.clone(), tls));
     let _reporting = tls.clone().map(report);
     let (listener, at) = loop {

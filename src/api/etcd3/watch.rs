@@ -9,8 +9,10 @@ use super::request::KeyRange;
 use super::response;
 use super::response_memory::hold_response;
 use super::service::Etcd3Service;
+use crate::kv::Record;
 use crate::net::Stream;
 use crate::reactor::within;
+use crate::seal::Shown;
 use crate::util::limits::ETCD3_RESPONSE_TIME_MAX;
 
 const HEAD: &str = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\
@@ -41,6 +43,7 @@ pub async fn serve(
     let mut opened = None;
     loop {
         let changed = service.member.store_changes();
+        service.observe_seals();
         let Ok(messages) = service.view(|view| {
             let header = service.header(&view);
             let created = is_new.then(|| response::watch_created(header));
@@ -58,8 +61,17 @@ pub async fn serve(
                 return (created, Some(response::watch_canceled(header)), true);
             };
             let mut changes = changes
-                .filter(|change| change.key.as_str().is_some_and(|key| keys.contains(key)))
-                .map(|change| (change.index, &change.key, change.stored.as_ref()))
+                .filter_map(|change| {
+                    let key = change.key.as_str().filter(|key| keys.contains(key))?;
+                    let stored = change.stored.as_ref();
+                    let shown = match view.seal.show(key, stored.map(Record), keys.start()) {
+                        Shown::Stored => stored,
+                        Shown::Absent => None,
+                        // The client keeps the value that it has.
+                        Shown::Retained(_) | Shown::Unknown => return None,
+                    };
+                    Some((change.index, &change.key, shown))
+                })
                 .peekable();
             let has_changed = changes.peek().is_some();
             let events = has_changed.then(|| response::watch_events(header, changes));

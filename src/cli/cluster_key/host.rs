@@ -18,7 +18,7 @@ const TRIAL_FILE: &str = "/etc/patroni/config.yml.trial";
 
 pub(super) struct Server {
     pub(super) name: String,
-    scope: String,
+    pub(super) scope: String,
     /// Patroni's file, as it is on the disk.
     pub(super) file: Document,
     pub(super) access: PatroniAccess,

@@ -1,6 +1,6 @@
 //! `pg-witness cluster-key`: gives a running cluster a new key pair.
 //!
-//! Each member passes through the stages of `progress` with reloads only, and records them in the dynamic
+//! Each member passes through the stages of `progress` with reloads only, which also change the secret of the seal, and records them in the dynamic
 //! configuration, which gets the key's fingerprint and never the key. Every run begins with the first stage, and
 //! skips what is done, so it also completes an interrupted one. `host` does the I/O; the other submodules are pure.
 
@@ -11,6 +11,7 @@ use self::progress::{Member, Progress, STAGES, Stage};
 use self::settings::{BOTH, CURRENT, NEXT, REPLICATION};
 use super::failure::Failure;
 use super::output::print;
+use super::seal::SealingServer;
 use crate::config::{CONFIG_DIRECTORY, DEFAULT_FILE, DEFAULT_PATRONI_FILE};
 use crate::host::file::{self, Ownership};
 use crate::host::key_pair;
@@ -232,6 +233,9 @@ impl Change {
         let old = host::read(CURRENT.certificate)?;
         let both = format!("{}\n{}", self.certificate.trim_end(), *old);
         self.server.install(BOTH, &both)?;
+        if let Some(seal) = SealingServer::generated(&self.server.scope)? {
+            seal.add_key(&host::read(NEXT.key)?)?;
+        }
         install_for_probe(&both)
     }
 
@@ -267,6 +271,9 @@ impl Change {
                 .map_err(|why| {
                     format!("with the new settings, a standby could not log in: {why}")
                 })?;
+        }
+        if let Some(seal) = SealingServer::generated(&self.server.scope)? {
+            seal.keep_only_key(&host::read(NEXT.key)?)?;
         }
         self.server.install(CURRENT.key, &host::read(NEXT.key)?)?;
         self.server

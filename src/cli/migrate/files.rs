@@ -166,6 +166,15 @@ impl Files {
                     order.config.display()
                 ));
             }
+            let member = self.own.as_ref().and_then(|it| self.member_in(it));
+            if member
+                .and_then(|it| it.seal.as_ref())
+                .is_some_and(|it| !it.accepts_unsealed)
+            {
+                found.push(
+                    "the seal would hide the keys of a Patroni with raft; run pg-witness seal --accept-unsealed on both servers".into(),
+                );
+            }
             let directory = &self.raft.data_dir;
             if pysyncobj_files(&self.raft).next().is_some() {
                 found.extend(unwritable(directory, access::check_directory(directory)));

@@ -33,6 +33,8 @@ pub struct NewCluster {
     pub(super) tls: bool,
     /// The files of key pairs that are the same on both servers. A successor gets those of the survivor.
     pub(super) shared_keys: Vec<&'static str>,
+    /// `false` if the survivor of a replacement has no seal, which the successor then must not enforce.
+    pub(super) has_seal: bool,
     /// `Some` if PostgreSQL presents the operator's certificate.
     pub(super) own_certificate: Option<OwnCertificate>,
     pub(super) fast_failover: bool,
@@ -238,6 +240,7 @@ impl NewClusterArgs {
             keeps_pinned_patroni: false,
             tls: self.tls,
             shared_keys: vec![CLUSTER.certificate, CLUSTER.key],
+            has_seal: true,
             own_certificate: None,
             fast_failover: !self.no_fast_failover,
             stall_failover: !self.no_stall_failover,

@@ -11,6 +11,7 @@ use super::secrets::{ClusterSecrets, PROBE_ROLE, WRITE_CHECK_ROLE};
 use super::text::only_if;
 use super::tls::{CLUSTER, ISSUER_FILE};
 use super::{patroni, script};
+use crate::config::seal::{self, SealSecrets};
 use crate::config::{CONFIG_DIRECTORY, DEFAULT_PATRONI_FILE, Etcd3Section};
 use crate::host::key_pair::KeyPair;
 
@@ -46,6 +47,8 @@ pub(super) fn all(cluster: &NewCluster, secrets: &ClusterSecrets) -> Vec<File> {
             let KeyPair { certificate, key } = &secrets.key_pair;
             files.push(file(host, CLUSTER.certificate, certificate));
             files.push(file(host, CLUSTER.key, key.as_str()));
+            let secret = SealSecrets::new(vec![seal::derive(key)]).text();
+            files.push(file(host, &seal::file_name(&cluster.name), secret.as_str()));
             files.extend(cluster.issuer_pem().map(|it| file(host, ISSUER_FILE, it)));
             let secrets = cluster.existing.iter().flat_map(|it| &it.hba_secrets);
             files.extend(secrets.map(|it| file(host, &it.name, it.text.as_str())));

@@ -82,6 +82,7 @@ pub fn read(
         password,
         password_file: cluster.path("password_file").map(|said| said.value),
         replaced_password: None,
+        seal: None,
         bootstrap,
         election,
         timing: Timing::read(cluster)?,

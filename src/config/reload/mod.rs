@@ -117,6 +117,8 @@ fn change(old: &ClusterConfig, new: &ClusterConfig) -> Option<ClusterChange> {
         ("zone or vote", old.placement != new.placement),
         ("allow_from", old.allow_from != new.allow_from),
         ("etcd3", old_store != new_store),
+        // Patroni then writes its member key again, with the new seal.
+        ("the seal", old.seal != new.seal),
         ("patroni_config", old.patroni_config != new.patroni_config),
         ("adopt or reset", old.repair != new.repair),
         (

@@ -43,6 +43,7 @@ pub(in crate::config) fn cluster(env: &Env) -> Result<ClusterConfig, ConfigError
         password: None,
         password_file: None,
         replaced_password: None,
+        seal: None,
         bootstrap: Bootstrap::New,
         election: Election::Reluctant,
         timing: Timing::default(),

@@ -26,7 +26,7 @@ use crate::config::values::level;
 use crate::config::{
     ClusterConfig, Config, ConfigSource, DEFAULT_FILE, LogConfig, NotifyConfig, ProbeConfig, Source,
 };
-use crate::config::{http, warnings};
+use crate::config::{http, seal, warnings};
 use crate::reactor;
 use crate::util::logging::LogFormat;
 use crate::util::{container, limits};
@@ -90,6 +90,10 @@ pub fn load_usable(
         if let Source::Own(file) = &config.source {
             cluster.replaced_password =
                 crate::config::replaced::read(file, &cluster.name, &mut config.warnings);
+            if cluster.etcd3.is_some() {
+                let path = seal::path(file, &cluster.name);
+                cluster.seal = seal::read(&path, env, &mut config.warnings)?;
+            }
         }
     }
     Ok(config)

@@ -64,6 +64,12 @@ codes! {
         StoreTlsClient = "store-tls-client",
         /// A client's TLS handshake on the `etcd3` port fails.
         StoreTlsFailed = "store-tls-failed",
+        /// This server has no secret for the seal.
+        NoSeal = "no-seal",
+        /// This server has the secret, but still accepts values without a seal. After ten minutes, this is an alarm.
+        SealNotEnforced = "seal-not-enforced",
+        /// The seal has hidden a value in the DCS from this server's Patroni. This is an alarm.
+        HiddenKey = "hidden-key",
     }
 }
 
@@ -85,6 +91,7 @@ impl Concern {
             | Self::OldMember
             | Self::OwnAddress
             | Self::CopiedConfiguration
+            | Self::HiddenKey
             | Self::StorePortUnusable => Level::Alarm,
             Self::PasswordMismatch
             | Self::NotListed
@@ -101,9 +108,12 @@ impl Concern {
             | Self::StoreTlsClient
             | Self::StoreTlsFailed
             | Self::DeadMember => Level::Warning,
-            Self::NoPassword | Self::StoreNoPassword | Self::VoteNotWanted | Self::OverlayState => {
-                Level::Advice
-            }
+            Self::NoPassword
+            | Self::StoreNoPassword
+            | Self::NoSeal
+            | Self::SealNotEnforced
+            | Self::VoteNotWanted
+            | Self::OverlayState => Level::Advice,
         }
     }
 
@@ -146,6 +156,15 @@ impl Concern {
             ),
             Self::StoreTlsFailed => {
                 format!("The etcd3 port cannot establish TLS with a client at {about}.")
+            }
+            Self::NoSeal => {
+                "This server has no seal, so the witness can run commands as postgres here.".into()
+            }
+            Self::SealNotEnforced => format!(
+                "This server does not enforce the seal, so the witness can run commands as postgres here: {about}."
+            ),
+            Self::HiddenKey => {
+                format!("A value in the DCS has been hidden from this server's Patroni: {about}.")
             }
             Self::PasswordMismatch => about.into(),
             Self::NoPassword => format!(
@@ -266,6 +285,13 @@ impl Concern {
             Self::StoreNoPassword => &format!(
                 "Set etcd3.username and password in Patroni first, and then etcd3.user and password in pg-witness: see {ADDING_PASSWORDS}"
             ),
+            Self::NoSeal => "To add it, see pg-witness help adding-the-seal",
+            Self::SealNotEnforced => {
+                "Start all members, and run pg-witness seal on both servers, which need the same secret: see pg-witness help adding-the-seal"
+            }
+            Self::HiddenKey => {
+                "Log in to the other server. If it has been downgraded to 0.10.0, run pg-witness seal --accept-unsealed on this one. If its secret in /etc/pg-witness/*.seal is missing or differs, give it this server's file, and run pg-witness seal there. Otherwise a host with the Raft password has forged the value, so replace the witness and that password: see pg-witness help a-hidden-key"
+            }
             Self::NotStanding => START_ALL,
             Self::CannotApply => {
                 return Remedy::new(

@@ -191,7 +191,7 @@ fn one_word_tells_what_a_witness_does() {
 }
 
 /// Each concern, and whether it keeps a witness from the others: at its start, and after three minutes.
-const CONCERNS: [(Concern, [bool; 2]); 24] = [
+const CONCERNS: [(Concern, [bool; 2]); 27] = [
     (Concern::PortUnusable, [true, true]),
     (Concern::PasswordMismatch, [true, true]),
     (Concern::NoPassword, [false, false]),
@@ -216,6 +216,9 @@ const CONCERNS: [(Concern, [bool; 2]); 24] = [
     (Concern::StoreGrpcClient, [false, false]),
     (Concern::StoreTlsClient, [false, false]),
     (Concern::StoreTlsFailed, [false, false]),
+    (Concern::NoSeal, [false, false]),
+    (Concern::SealNotEnforced, [false, false]),
+    (Concern::HiddenKey, [false, false]),
 ];
 
 /// A board then flashes four times.

@@ -5,6 +5,8 @@
 //! store therefore shows a free leader key, and lets every attempt to take it fail. Patroni then
 //! restarts its server as a standby. It sees no other member, so it rewinds nothing.
 
+use pysyncobj::Value;
+
 use crate::kv::Record;
 use crate::member::replication::client::FencedView;
 
@@ -14,7 +16,11 @@ pub fn covers(view: &FencedView<'_>, key: &str) -> bool {
     view.clusters.iter().any(is_below)
 }
 
-/// Returns the keys that Patroni is shown: all but those that expire, which are the leader's and the members'.
-pub fn visible_keys<'a>(view: &FencedView<'a>) -> impl Iterator<Item = (&'a str, Record<'a>)> {
-    view.store.records().filter(|(_, stored)| !stored.expires())
+/// Returns the keys below `prefix` that Patroni is shown: all but those that expire, which are the leader's and the members'.
+pub fn visible_keys<'a>(
+    view: &FencedView<'a>,
+    prefix: &'a str,
+) -> impl Iterator<Item = (&'a str, Value)> {
+    let shown = view.seal.records(view.store, prefix);
+    shown.filter_map(|(key, stored)| Some((key, stored.filter(|it| !Record(it).expires())?)))
 }

@@ -185,8 +185,8 @@ impl Placement {
 
 impl Member {
     /// Refreshes the list of PostgreSQL servers from the key-value store, and signals any change.
-    fn refresh_servers(&mut self) {
-        if self.servers.list.refresh(&self.local.borrow().store) {
+    pub(in crate::member) fn refresh_servers(&mut self) {
+        if (self.servers.list).refresh(&self.local.borrow().store, &self.seal.rule) {
             self.wakers.servers_changed.notify(usize::MAX);
         }
     }

@@ -9,13 +9,18 @@ use pysyncobj::utility::ClientUrl;
 use crate::failover::Etcd3Clients;
 use crate::kv::{RecentChanges, Store};
 use crate::member::Member;
+use crate::patroni::host_and_port;
 use crate::raft::holders::LastHolders;
+use crate::seal::Seal;
+use crate::util::text::authority;
 
 /// A consistent, read-only view of the key-value store.
 #[derive(Clone, Copy)]
 pub struct StoreView<'a> {
     /// Keys and values.
     pub store: &'a Store,
+    /// Decides which of them a client is shown.
+    pub seal: &'a Seal,
     /// The most recent changes to the store.
     pub recent: &'a RecentChanges,
     /// The last holder of each of Patroni's leader keys.
@@ -34,6 +39,8 @@ pub struct StoreView<'a> {
 pub struct FencedView<'a> {
     /// Keys and values.
     pub store: &'a Store,
+    /// Decides which of them a client is shown.
+    pub seal: &'a Seal,
     /// The index of the last log entry applied to the store.
     pub applied: LogIndex,
     /// The key prefixes of those clusters.
@@ -46,6 +53,7 @@ impl Member {
         let (clusters, local) = (self.fenced_clusters()?, self.local.borrow());
         Some(read(FencedView {
             store: &local.store,
+            seal: self.seal(),
             applied: local.applied,
             clusters,
         }))
@@ -60,13 +68,19 @@ impl Member {
         local.diverged.is_none().then(|| {
             read(StoreView {
                 store: &local.store,
+                seal: self.seal(),
                 recent,
                 holders: &local.holders,
                 applied: local.applied,
                 term: applied.map_or(Term::ZERO, |it| it.term.term),
-                reopened: self.counts.rebuilds + self.counts.reloads,
+                reopened: self.reopened(),
             })
         })
+    }
+
+    /// Returns [`StoreView::reopened`].
+    pub(in crate::member) const fn reopened(&self) -> u64 {
+        self.counts.rebuilds + self.counts.reloads
     }
 
     /// Returns the etcd client URL that we advertise to peers. Returns `None` if `etcd3` is
@@ -92,12 +106,25 @@ impl Member {
         let others = self.others();
         let told = others.iter().map(|peer| self.peers.last_status(peer));
         let stores = told.clone().filter_map(|last| last?.etcd3.as_deref());
-        let urls: Vec<_> = stores
-            .filter(|it| own.is_compatible(it))
-            .map(|it| it.url.clone())
-            .collect();
-        let is_apart = self.known_leader().is_none() && told.clone().any(|last| last.is_none());
+        let compatible = stores.filter(|it| own.is_compatible(it));
+        let (urls, unverified): (Vec<_>, Vec<_>) =
+            (compatible.map(|it| it.url.clone())).partition(|it| self.may_list(it));
+        let is_incomplete = !unverified.is_empty() || told.clone().any(|last| last.is_none());
+        let is_apart = self.known_leader().is_none() && is_incomplete;
         (!is_apart || !urls.is_empty()).then_some(urls)
+    }
+
+    /// Returns `true` if Patroni may send its password to a URL that a peer has reported. With the seal, the URL must
+    /// name the host of a sealed member key (S35).
+    fn may_list(&self, url: &str) -> bool {
+        let port = url.rsplit_once(':').and_then(|it| it.1.parse().ok());
+        let address = url.split_once("://").map(|it| it.1.to_owned());
+        let servers = self.postgres_servers();
+        let mut hosts = servers
+            .iter()
+            .filter_map(|it| host_and_port(it.conn_url.as_ref()?).0);
+        !self.seal().is_enforced()
+            || hosts.any(|host| port.is_some_and(|port| Some(authority(&host, port)) == address))
     }
 
     /// Returns `true` if an etcd client has a watch open, as a running Patroni does.

@@ -142,7 +142,8 @@ impl Member {
         if let Some(about) = self.unwanted_vote() {
             add(Concern::VoteNotWanted, &about, None);
         }
-        let alarms = alarms.into_iter().filter(|(it, _)| is_wanted(*it));
+        let alarms = alarms.into_iter().chain(self.seal_note());
+        let alarms = alarms.filter(|(it, _)| is_wanted(*it));
         notes.extend(alarms.map(|(_, note)| note));
         notes
     }

@@ -220,9 +220,12 @@ impl Member {
     /// expires, and that Patroni resumes its cycle without writing the key first.
     pub(crate) fn last_known_server(&self, path: &str, name: &str) -> Option<PostgresServer> {
         let key = Key::Member(name).at(path);
-        let current = self
-            .view_store(|it| servers::of_store([(&*key, it.store.value(&key)?)].into_iter()).pop());
-        let former = || self.servers.primaries.known_server(path, name).cloned();
+        let current = self.view_store(|it| {
+            let value = it.seal.value(&key, it.store.record(&key))?;
+            servers::of_store([(&*key, value)].into_iter()).pop()
+        });
+        let known = self.servers.primaries.known_server(path, name);
+        let former = || known.filter(|it| self.may_log_in(it)).cloned();
         current.flatten().or_else(former)
     }
 
@@ -242,7 +245,8 @@ impl Member {
                 member: server.name.clone(),
                 conn_url: server.conn_url.clone()?,
                 api_url: server.api_url.clone(),
-                defers_login: self.servers.list.is_bootstrapping(&server.path),
+                defers_login: self.servers.list.is_bootstrapping(&server.path)
+                    || !self.may_log_in(server),
                 has_rewind_slot: self.servers.list.has_rewind_slot(&server.path),
             })
         };

@@ -355,9 +355,11 @@ impl Member {
         let local = self.local.borrow();
         let lives = local.store.lifetimes(now, since_epoch);
         let rows = lives.filter_map(|life| {
+            let key = life.key.as_str()?;
             Some(StoreRow {
-                key: life.key.as_str()?,
-                value: Record(life.stored).value()?,
+                key,
+                // The verdict and its remedies concern the values that this server's Patroni is shown.
+                value: self.seal().value(key, Some(Record(life.stored)))?,
                 // Reduce the key's age by the time that our store lags behind the leader's, because
                 // an entry that we have not applied yet may refresh the key.
                 age: life.age.saturating_sub(behind).max(unwritten),

@@ -8,6 +8,8 @@ use crate::kv::Store;
 use crate::patroni::Key;
 use crate::patroni::servers::{PostgresServer, of_store};
 use crate::patroni::settings::REWIND_SLOT;
+use crate::seal::Seal;
+use crate::util::limits::STATUS_SERVERS_MAX;
 
 /// A cache of the servers that were last parsed from the key-value store.
 #[derive(Debug, Default)]
@@ -17,6 +19,8 @@ pub struct ServerList {
     bootstrapping: BTreeSet<Rc<str>>,
     /// The key prefixes of the clusters whose dynamic configuration names the slot for `pg_rewind`.
     with_rewind_slot: BTreeSet<Rc<str>>,
+    /// The `conn_url` of each server that has been listed while the seal was enforced.
+    verified_urls: BTreeSet<Rc<str>>,
     /// The value of `Store::servers_mark` when the cache was filled. A different value means that
     /// Patroni's member keys may have changed.
     as_of: Option<Arc<()>>,
@@ -39,9 +43,19 @@ impl ServerList {
         self.with_rewind_slot.contains(path)
     }
 
-    /// Reads the servers again if their keys may have changed. Returns `true` if more than a WAL
+    /// Makes the next [`Self::refresh`] read the keys again.
+    pub fn invalidate(&mut self) {
+        self.as_of = None;
+    }
+
+    /// Returns `true` if a sealed member key has had the address of `server`. Only then may the probe log in there.
+    pub fn has_verified(&self, server: &PostgresServer) -> bool {
+        (server.conn_url.as_ref()).is_some_and(|it| self.verified_urls.contains(it))
+    }
+
+    /// Reads the servers again if their keys may have changed, without those that the seal hides. Returns `true` if more than a WAL
     /// position has changed.
-    pub fn refresh(&mut self, store: &Store) -> bool {
+    pub fn refresh(&mut self, store: &Store, seal: &Seal) -> bool {
         let mark = store.servers_mark();
         if self
             .as_of
@@ -51,7 +65,16 @@ impl ServerList {
             return false;
         }
         self.as_of = Some(mark.clone());
-        let found = of_store(store.values());
+        let members = store
+            .records()
+            .filter(|(key, _)| Key::member(key).is_some());
+        let found =
+            of_store(members.filter_map(|(key, it)| Some((key, seal.value(key, Some(it))?))));
+        if self.verified_urls.len() > STATUS_SERVERS_MAX {
+            self.verified_urls.clear();
+        }
+        let verified = found.iter().filter(|_| seal.is_enforced());
+        (self.verified_urls).extend(verified.filter_map(|it| it.conn_url.clone()));
         let before = self.found.iter().map(PostgresServer::without_position);
         let paths = found.iter().map(|server| server.path.clone());
         let config = |path: &str| store.value(&Key::Config.at(path)).unwrap_or_default();
@@ -103,7 +126,7 @@ mod tests {
         let url = |host: &str| format!("{{\"conn_url\":\"postgres://{host}:5432/postgres\"}}");
         let (mut store, mut index) = (Store::new(Instant::now()), LogIndex::FIRST);
         let mut servers = ServerList::default();
-        servers.refresh(&store);
+        servers.refresh(&store, &Seal::default());
         for (call, looks, changed) in [
             (set(MEMBER, &url("a")), true, true),
             (set("/service/main/leader", "pg1"), false, false),
@@ -118,7 +141,11 @@ mod tests {
             index = index.next();
             let before = servers.as_of.clone().unwrap();
             store.apply(index, &call, Instant::now());
-            assert_eq!(servers.refresh(&store), changed, "{call:?}");
+            assert_eq!(
+                servers.refresh(&store, &Seal::default()),
+                changed,
+                "{call:?}"
+            );
             assert_eq!(
                 !Arc::ptr_eq(&before, store.servers_mark()),
                 looks,
@@ -128,6 +155,6 @@ mod tests {
         assert!(servers.found.is_empty());
         // Replacing the store with a snapshot also causes the member keys to be parsed again.
         let pairs = [(Value::str(MEMBER), stored(&url("c")))];
-        assert!(servers.refresh(&Store::load(pairs, Instant::now())));
+        assert!(servers.refresh(&Store::load(pairs, Instant::now()), &Seal::default()));
     }
 }

@@ -63,3 +63,6 @@ pub const REMOTE_REQUEST_BYTES_MAX: usize = REMOTE_BYTES_MAX + (64 << 10);
 /// Largest part of an update in one request, in bytes: encrypted, it fits
 /// [`HELLO_BYTES_MAX`](super::HELLO_BYTES_MAX).
 pub const PROGRAM_PART_BYTES: usize = 8 << 10;
+
+/// Most secrets in the file of the seal, and most tags that are read from one seal.
+pub const SEAL_SECRETS_MAX: usize = 8;

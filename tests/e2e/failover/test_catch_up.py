@@ -9,7 +9,7 @@ from framework import clock, paths
 from framework.patroni import layouts
 from framework.patroni.administration import README, Clients, await_status, cut_power, shell, sql
 from framework.patroni.cluster import await_that
-from framework.patroni.host import PATRONI_CONFIG
+from framework.patroni.host import PATRONI_CONFIG, SCOPE
 from framework.patroni.options import LIGHT
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
@@ -19,6 +19,7 @@ from kit import deb
 from .test_hold import await_hold, discard, force_outdated_standby
 from .test_mark import accept_loss
 from .test_rolling_upgrade import ORDER, PREVIOUS, PreviousRelease, change_to, fail_over_early
+from .test_seal import assert_forgery_fails, await_enforced
 from .test_tablespaces import assert_standby_needs_its_volume, create_tablespace
 
 DIRECTORY = "/usr/share/pg-witness"
@@ -68,6 +69,12 @@ def assert_repeatable(s):
     assert all("needed no change" in catch_up(it) for it in s.nodes.values()) and state() == before
 
 
+def assert_sealed_without_an_alarm(s):
+    await_enforced(s)
+    assert not any("hiding a key" in it.store.log.read_text() for it in s.nodes.values())
+    assert_forgery_fails(s)
+
+
 def assert_undisturbed(s, primary, since):
     assert s.await_well() is primary and not s.was_demoted()
     assert s.application.longest_silence_s(since) < s.timing["loop_wait"]
@@ -106,7 +113,9 @@ def test_generated_cluster_catches_up_without_a_restart_and_survives_a_downgrade
     assert_undisturbed(s, primary, began)
     assert postmasters(s) == before and all(map(s.has_commit_guard, s.nodes.values()))
     assert "max_wal_senders" not in dynamic(s)["postgresql"]["parameters"] and senders == "10"
+    assert_sealed_without_an_alarm(s)
 
+    Runbook(s, "upgrading.md", "Downgrading to 0.10.0").run()
     change_to(s, built.program(PREVIOUS), ORDER)
     create_tablespace(s)
     assert_standby_needs_its_volume(s)
@@ -193,3 +202,22 @@ def test_operators_settings_are_kept_and_earlier_steps_are_required(s):
         catch_up(node)
     await_due(s, None)
     assert not dynamic(s)["slots"]
+
+
+@scenario(**LIGHT, addons=(PreviousRelease,))
+def test_recovery_between_the_two_runs_hides_no_key(s):
+    primary, standby = upgrade(s)
+    catch_up(primary)
+    for member in (standby, s.witness):
+        member.crash()
+    primary.store.stop()
+    shell(primary, f"pg-witness recover --accept-loss --primary {primary.name} {SCOPE}")
+    primary.store.start()
+    await_that(lambda: f"members/{primary.name}" in primary.host.shell("pg-witness dcs list", False).stdout, 60, s.describe)
+    s.application.await_writes(20)
+    for member in (standby, s.witness):
+        member.host.shell(f"pg-witness reset {SCOPE}")
+        member.start()
+    assert s.await_well() is primary
+    catch_up(standby)
+    assert_sealed_without_an_alarm(s)

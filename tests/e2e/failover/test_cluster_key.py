@@ -21,6 +21,7 @@ from .test_encryption import await_new_connections, await_presented, self_signed
 from .test_generated import outlast_dcs_outage
 from .test_replicas import Replica
 from .test_rolling_upgrade import ORDER, PreviousRelease, change_to
+from .test_seal import SECRET
 
 CHANGING = ("maintenance.md", "Changing the cluster's key")
 CREATE, INSTALL = "pg-witness cluster-key create", "pg-witness cluster-key install"
@@ -95,6 +96,11 @@ def assert_old_key_is_useless(s, nodes):
         assert not is_accepted(s, node, old)
         assert is_accepted(s, node, [s.primary().host.path(f"/etc/patroni/{it.name}") for it in old])
         assert_lacks(node.host, old[0].read_text())
+    secrets = {it.host.path(SECRET).read_text() for it in s.nodes.values() if it.store and it.host.path(SECRET).exists()}
+    for old_secret in s.generated.glob("pg1/*.seal"):
+        (secret,) = secrets
+        assert len(secret.split()) == 1 and secret != old_secret.read_text()
+        assert not any("hiding a key" in it.store.log.read_text() for it in s.nodes.values() if it.store)
 
 
 def assert_lacks(host, certificate):

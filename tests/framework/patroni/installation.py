@@ -93,7 +93,7 @@ def prepare_server(node: Node, directory: Path) -> None:
     the commit guard and the kernel's settings, if it has any."""
     script = directory / "install.sh"
     previous = r"\. \./sizing|size_memory|.* size_cluster|wrap_postgres|wrap_base_backup|shorten_keepalive|solicit_neighbors_sooner"
-    functions = rf"add \S+ \S+\.(?:crt|key|secret)|pg-witness prepare|{previous}"
+    functions = rf"add \S+ \S+\.(?:crt|key|secret{'|seal' * bool(node.store)})|pg-witness prepare|{previous}"
     lines = re.findall(rf"(?m)^(?:{functions})\b.*", script.read_text() if script.exists() else "")
     lines = [it for it in lines if node.store or "etcd3" not in it]
     if lines:
@@ -112,7 +112,7 @@ def copy_companions(source: Node, new: Node) -> None:
         *directory.glob("memory.conf"),
     ):
         new.host.install(f"/etc/patroni/{file.name}", file.read_text(), "postgres", f"{file.stat().st_mode & 0o777:o}")
-    for file in directory.glob("cluster.crt"):
+    for file in (*directory.glob("cluster.crt"), *source.host.path("/etc/pg-witness").glob("*.seal")):
         new.host.install(f"/etc/pg-witness/{file.name}", file.read_text(), new.account)
     for file in source.host.path("/etc/pg-witness").glob("loopback.pem"):
         new.host.install(f"/etc/pg-witness/{file.name}", file.read_text(), new.account)

@@ -179,6 +179,7 @@ impl Rig {
             password: None,
             password_file: None,
             replaced_password: None,
+            seal: None,
             bootstrap: Bootstrap::Unset,
             election: Election::Equal,
             timing: quick(),

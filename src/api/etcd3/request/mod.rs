@@ -72,6 +72,12 @@ pub enum KeyRange {
 }
 
 impl KeyRange {
+    /// Returns the text with which every key of the range begins.
+    pub fn start(&self) -> &str {
+        let (Self::One(key) | Self::Prefix(key)) = self;
+        key
+    }
+
     /// Returns `true` if the range includes the key.
     pub fn contains(&self, key: &str) -> bool {
         match self {

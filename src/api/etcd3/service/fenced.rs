@@ -3,18 +3,14 @@
 use pysyncobj::ids::Term;
 
 use super::Etcd3Service;
+use super::sealing::pairs;
 use crate::api::etcd3::leader_key;
 use crate::api::etcd3::leases::LeaseId;
 use crate::api::etcd3::request::{Etcd3Request, KeyRange};
-use crate::api::etcd3::response::{self, Etcd3Error, Header, KeyValue};
+use crate::api::etcd3::response::{self, Etcd3Error, Header};
 use crate::interventions::old_primary::replaced_group::{covers, visible_keys};
 use crate::member::replication::client::FencedView;
 use crate::reactor;
-
-fn covers_all(view: &FencedView<'_>, keys: &KeyRange) -> bool {
-    let (KeyRange::One(key) | KeyRange::Prefix(key)) = keys;
-    covers(view, key)
-}
 
 impl Etcd3Service {
     /// Returns a header with a separate cluster ID, which makes Patroni forget the term that it has
@@ -31,7 +27,7 @@ impl Etcd3Service {
     /// belong to that cluster.
     pub(in crate::api::etcd3) fn fenced_header(&self, keys: Option<&KeyRange>) -> Option<Header> {
         let header = |view: FencedView<'_>| {
-            let is_covered = keys.is_none_or(|it| covers_all(&view, it));
+            let is_covered = keys.is_none_or(|it| covers(&view, it.start()));
             is_covered.then(|| self.header_of(&view))
         };
         self.member.view_fenced(header).flatten()
@@ -52,11 +48,10 @@ impl Etcd3Service {
                     Ok(response::lease(header, id, *ttl))
                 }
                 Etcd3Request::KeepAlive(id) => Ok(response::renewal(header, *id, None)),
-                Etcd3Request::Range { keys, .. } if covers_all(&view, keys) => {
-                    let lasting = visible_keys(&view)
-                        .filter(|(key, _)| keys.contains(key))
-                        .map(|(key, stored)| KeyValue { key, stored });
-                    Ok(response::range(header, lasting))
+                Etcd3Request::Range { keys, .. } if covers(&view, keys.start()) => {
+                    let lasting = visible_keys(&view, keys.start());
+                    let asked = Vec::from_iter(lasting.filter(|(key, _)| keys.contains(key)));
+                    Ok(response::range(header, pairs(&asked)))
                 }
                 Etcd3Request::Transaction(it) if covers(&view, it.operation.key()) => {
                     Ok(response::transaction(header, None))

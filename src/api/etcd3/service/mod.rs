@@ -15,7 +15,7 @@ use super::head::Head;
 use super::leader_key;
 use super::leases::Leases;
 use super::request::{Etcd3Request, KeyRange, Operation, Put, Transaction, WriteCondition};
-use super::response::{self, Etcd3Error, Header, KeyValue, WriteEffect};
+use super::response::{self, Etcd3Error, Header, WriteEffect};
 use crate::api::http::token::Token;
 use crate::config::Etcd3Config;
 use crate::driver::Driver;
@@ -37,6 +37,7 @@ mod claiming;
 mod fenced;
 mod leasing;
 mod marked;
+mod sealing;
 mod sync_key;
 
 /// Limits the keys of a lease that are written at once, and the attempts of a renewal or a
@@ -249,7 +250,7 @@ impl Etcd3Service {
                     self.barrier().await?;
                 }
                 self.catch_up().await?;
-                self.view(|view| response::range(self.header(&view), pairs(&view, keys)))
+                self.range(keys)
             }
             Etcd3Request::Put(put) => {
                 let put = if leader_key::is_claim(put) {
@@ -263,6 +264,7 @@ impl Etcd3Service {
                 ))
             }
             Etcd3Request::Delete(keys) => {
+                self.remove_configs(keys).await?;
                 let deleted = self.commit(command::delete(keys, None)).await?;
                 let header = self.header_at(deleted.index)?;
                 Ok(response::written(
@@ -323,10 +325,17 @@ impl Etcd3Service {
         put: &Put,
         condition: Option<&WriteCondition>,
     ) -> Result<Committed, Etcd3Error> {
+        if put.lease.is_none() && self.is_sealed_config(&put.key) {
+            return self
+                .write_config(&put.key, Some(&put.value), condition)
+                .await;
+        }
         let (pair, lease) = ((&*put.key, &*put.value), self.lease_of(put)?);
         let command = self.view(|view| {
             let old = view.store.record(&put.key);
-            command::put(pair, old, lease, condition, stamp())
+            let content = view.seal.content(&put.key, Some(&put.value));
+            let seal = content.map(|it| view.seal.of(it));
+            command::put_sealed(pair, seal.as_deref(), old, lease, condition, stamp())
         })?;
         let committed = self.commit_put(put, command).await;
         committed.map_err(|error| lease.map_or(error, |_| as_retried(error)))
@@ -466,15 +475,6 @@ const fn as_retried(error: Etcd3Error) -> Etcd3Error {
         Etcd3Error::StoreFull { .. } => Etcd3Error::StoreFull { is_retried: true },
         _ => Etcd3Error::Unavailable,
     }
-}
-
-/// Returns the keys in the range, with their records.
-fn pairs<'a>(view: &StoreView<'a>, keys: &'a KeyRange) -> impl Iterator<Item = KeyValue<'a>> {
-    let all = view
-        .store
-        .records()
-        .map(|(key, stored)| KeyValue { key, stored });
-    all.filter(|pair| keys.contains(pair.key))
 }
 
 /// Returns the current time in the form that Patroni stores with its keys.

@@ -12,16 +12,16 @@
 mod record;
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Read as _};
 use std::path::Path;
 use std::rc::Rc;
 
 use super::notification::{Notification, NotificationEvent};
 use super::watch::{OpenProblems, Reported};
+use crate::disk;
 use crate::util::limits::NOTIFICATIONS_FILE_BYTES_MAX;
 
 const FILE: &str = "notifications";
-const NEW_FILE: &str = "notifications.new";
 
 /// The marker file of each kind of problem. Version 0.9.0 wrote one for each group of alarms too.
 const MARKERS: [(NotificationEvent, &str); 7] = [
@@ -123,11 +123,7 @@ impl SavedFiles {
     pub fn write(&self, old: Option<&Self>, folder: &Path) -> io::Result<()> {
         let sync_folder = || File::open(folder)?.sync_all();
         if old.is_none_or(|old| old.text != self.text) {
-            let mut file = File::create(folder.join(NEW_FILE))?;
-            file.write_all(self.text.as_bytes())?;
-            file.sync_data()?;
-            fs::rename(folder.join(NEW_FILE), folder.join(FILE))?;
-            sync_folder()?;
+            disk::replace_file(&folder.join(FILE), self.text.as_bytes())?;
         }
         for (event, file) in MARKERS {
             let problem = &event.into();

@@ -14,6 +14,7 @@ use super::os::Distribution;
 use super::ports::{RAFT_PORT, REST_API_PORT};
 use super::secrets::ClusterSecrets;
 use super::tls::{CLUSTER, ISSUED, ISSUER_FILE, OwnCertificate};
+use crate::config::seal::{self, SealSecrets};
 use crate::config::{Commands, LOOPBACK_KEY_PAIR, replaced, shown};
 use crate::host::Document;
 use crate::host::paths::{LOOPBACK_CERTIFICATE, PATRONI_DIRECTORY};
@@ -54,6 +55,8 @@ struct Survivor {
     ca: Option<String>,
     /// The files of [`SHARED_KEYS`] that this server has, each with its text.
     shared_keys: Vec<(&'static str, Zeroizing<String>)>,
+    /// The secrets of the seal, unless the cluster has yet to catch up.
+    seal: Option<SealSecrets>,
     /// The value of the leader key.
     primary: Option<String>,
     /// The dynamic configuration, as JSON.
@@ -114,6 +117,7 @@ impl Replacement {
             keeps_pinned_patroni: survivor.has_pinned_patroni,
             tls: survivor.ca.is_some(),
             shared_keys: survivor.shared_keys.iter().map(|it| it.0).collect(),
+            has_seal: survivor.seal.is_some(),
             own_certificate: survivor.own_certificate(),
             // The dynamic configuration and the survivor's files already have these.
             fast_failover: false,
@@ -155,6 +159,8 @@ impl Replacement {
             files.push(file(new, "patroni.yml", yml));
             let keys = survivor.shared_keys.iter();
             files.extend(keys.map(|(name, text)| file(new, name, text.as_str())));
+            let name = seal::file_name(&cluster.name);
+            files.extend((survivor.seal.iter()).map(|it| file(new, &name, it.text().as_str())));
             let mut json = copies::pg_witness(&survivor.witness_json, &survivor.host, old, new)?;
             // The script recognizes its earlier run by this file, so its step etcd3-tls must not change it.
             if let Ok(port) = LoopbackPort::find(&json, &survivor.patroni_yml) {

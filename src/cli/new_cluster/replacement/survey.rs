@@ -12,7 +12,6 @@ use pysyncobj::utility::MembersReply;
 
 use super::args::ReplaceArgs;
 use super::{Replacement, SHARED_KEYS, Survivor, unsupported};
-use crate::cli::dcs;
 use crate::cli::group::Group;
 use crate::cli::new_cluster::args::{self};
 use crate::cli::new_cluster::existing::inspect::{self, read};
@@ -20,6 +19,7 @@ use crate::cli::new_cluster::existing::{ExistingServer, references};
 use crate::cli::new_cluster::host::NewHost;
 use crate::cli::new_cluster::secrets::ClusterSecrets;
 use crate::cli::new_cluster::tls::OwnCertificate;
+use crate::cli::{dcs, seal};
 use crate::config::{
     self, ClusterConfig, ConfigSource, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Env, PatroniAccess,
     PatroniFile, PatroniServer, shown,
@@ -117,6 +117,7 @@ fn survivor(member: &ClusterConfig, patroni: &PatroniAccess) -> Result<Survivor,
         },
         ca,
         shared_keys: SHARED_KEYS.into_iter().filter_map(key_file).collect(),
+        seal: member.seal.clone(),
         primary: None,
         dynamic: String::new(),
     })
@@ -144,6 +145,15 @@ async fn read_dcs(member: &ClusterConfig, survivor: &mut Survivor) -> Result<Mem
     let (_, store) = dcs::read(&group, std::slice::from_ref(&member.self_addr)).await.map_err(|why| {
         format!("{why}. A replacement needs a quorum; if two hosts are lost, first run pg-witness recover {scope}")
     })?;
+    // The successor enforces the seal from its first start.
+    let required = member.seal.as_ref().filter(|it| !it.accepts_unsealed);
+    if let Some(key) = required.and_then(|it| seal::unsealed_config(it, &store)) {
+        let key = shown(key);
+        return Err(format!(
+            "{key} has no valid seal; run pg-witness seal, and then this command again"
+        ));
+    }
+    let store = seal::verified(member, &store);
     let value = |key| {
         store
             .value(&format!("/service/{scope}/{key}"))

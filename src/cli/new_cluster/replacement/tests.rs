@@ -32,6 +32,7 @@ fn survivor(words: &str) -> Survivor {
                 .iter()
                 .map(|it| (*it, String::new().into())),
         ),
+        seal: None,
         primary: Some(host.name.clone()),
         host,
     }

@@ -19,8 +19,10 @@ own() { pg-witness config get --if-exists $config "$1"; }
 
 dynamic() { printf '%s\n' "$dynamic" | pg-witness config get --if-exists /dev/stdin "$1"; }
 
-prepare() {
-    report=$(pg-witness prepare $config "$@") || { echo "$report"; exit 1; }
+prepare() { reported pg-witness prepare $config "$@"; }
+
+reported() {
+    report=$("$@") || { echo "$report"; exit 1; }
     [ -z "$report" ] || echo "$report"
     case $report in *Changed:*) has_changed=true ;; esac
 }
@@ -58,6 +60,16 @@ update_wrappers() {
     esac
 }
 
+# Without the cluster's key, the operator must copy the secret to the other server.
+add_seal() {
+    [ -e /etc/pg-witness/config ] && [ -n "$(own etcd3)" ] || return 0
+    if [ -e /etc/patroni/cluster.key ]; then
+        reported pg-witness seal "$(own scope)"
+    elif [ ! -e "/etc/pg-witness/$(own scope).seal" ]; then
+        echo 'Note: this server has no seal. See pg-witness help adding-the-seal.'
+    fi
+}
+
 update_functions() {
     "$is_primary" && [ -n "$(sql -c "SELECT 1 FROM pg_roles WHERE rolname = 'write_check'")" ] || return 0
     sed 's/{role}/write_check/g' privileges.sql | sql -1 -f -
@@ -82,6 +94,7 @@ update_wrappers
 prepare guard
 # The next pg-witness maintain lets Patroni use this key pair.
 prepare etcd3-key
+add_seal
 update_functions
 ! "$is_primary" || prepare rewind-slot
 

@@ -7,7 +7,7 @@ use super::host::NewHost;
 use super::platform::Platform;
 use super::ports::STATUS_PORT;
 use super::tls::{CLUSTER, ISSUED, TRUSTED_BY_PROBE};
-use crate::config::{CONFIG_DIRECTORY, Commands, DEFAULT_FILE, replaced};
+use crate::config::{CONFIG_DIRECTORY, Commands, DEFAULT_FILE, replaced, seal};
 
 mod container;
 mod existing;
@@ -193,8 +193,10 @@ fn check_first_run(
         "if ! is_installed; then".into(),
     ];
     let mut own = format!(
-        "{DEFAULT_FILE} {CONFIG_DIRECTORY}/conf.d/*.json {CONFIG_DIRECTORY}/{} /var/lib/pg-witness/{}",
-        CLUSTER.certificate, cluster.name
+        "{DEFAULT_FILE} {CONFIG_DIRECTORY}/conf.d/*.json {CONFIG_DIRECTORY}/{} {CONFIG_DIRECTORY}/{} /var/lib/pg-witness/{}",
+        CLUSTER.certificate,
+        seal::file_name(&cluster.name),
+        cluster.name
     );
     if cluster.tls {
         let files = CERTIFICATES.join(" ");
@@ -242,6 +244,8 @@ fn configure(cluster: &NewCluster, host: &NewHost, owner: &str, ports: &[u16]) -
             .iter()
             .filter(|it| cluster.shared_keys.contains(it));
         commands.extend(trusted.map(|it| format!("add {owner} {it} {CONFIG_DIRECTORY}/{it}")));
+        let file = cluster.has_seal.then(|| seal::file_name(&cluster.name));
+        commands.extend(file.map(|it| format!("add {owner} {it} {CONFIG_DIRECTORY}/{it}")));
     }
     let ports = port_list(cluster, &[&[host.raft_port], ports].concat());
     let partners = cluster.partners(host);

@@ -13,7 +13,7 @@ find_package
 require_own_files 'After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
 if ! is_installed; then
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
-        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /etc/pg-witness/cluster.crt /var/lib/pg-witness/orders
+        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /etc/pg-witness/cluster.crt /etc/pg-witness/orders.seal /var/lib/pg-witness/orders
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
         /etc/patroni/config.yml /etc/patroni/cluster.crt /etc/patroni/cluster.key
     require_source 10.0.1.1 10.0.2.1
@@ -60,6 +60,7 @@ systemctl daemon-reload
 # Start the DCS.
 add pg-witness pg-witness.json /etc/pg-witness/config
 add pg-witness cluster.crt /etc/pg-witness/cluster.crt
+add pg-witness orders.seal /etc/pg-witness/orders.seal
 admit 10.0.2.1 2222 5433 8008
 admit 10.0.3.9 2222 5433 8008
 pg-witness prepare patroni.yml etcd3-tls

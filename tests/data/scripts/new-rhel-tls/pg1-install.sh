@@ -16,7 +16,7 @@ require_own_files 'After a mistake in new-cluster, see pg-witness help starting-
 if ! is_installed; then
     require_present 'Create them as pg-witness has printed' ca.crt server.crt server.key
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
-        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /etc/pg-witness/cluster.crt /var/lib/pg-witness/orders /etc/pg-witness/*.crt /etc/pg-witness/token
+        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /etc/pg-witness/cluster.crt /etc/pg-witness/orders.seal /var/lib/pg-witness/orders /etc/pg-witness/*.crt /etc/pg-witness/token
     require_lasting_entry pg1.example.org
     require_lasting_entry pg2.example.org
     require_lasting_entry witness.example.org
@@ -50,6 +50,7 @@ systemctl daemon-reload
 add pg-witness pg-witness.json /etc/pg-witness/config
 for file in ca.crt server.crt server.key token; do add pg-witness $file /etc/pg-witness/$file; done
 add pg-witness cluster.crt /etc/pg-witness/cluster.crt
+add pg-witness orders.seal /etc/pg-witness/orders.seal
 admit "$(lookup pg2.example.org)" 2222 5432 8008 8272
 admit "$(lookup witness.example.org)" 2222 5432 8008 8272
 pg-witness prepare patroni.yml etcd3-tls

@@ -31,7 +31,7 @@ require_own_files 'After a mistake in new-cluster, see pg-witness help starting-
 if ! is_installed; then
     require_present 'Create them as pg-witness has printed' ca.crt server.crt server.key
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
-        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /etc/pg-witness/cluster.crt /var/lib/pg-witness/orders /etc/pg-witness/*.crt /etc/pg-witness/token
+        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /etc/pg-witness/cluster.crt /etc/pg-witness/orders.seal /var/lib/pg-witness/orders /etc/pg-witness/*.crt /etc/pg-witness/token
     require_lasting_entry pg1.example.org
     require_lasting_entry pg2.example.org
     require_lasting_entry witness.example.org

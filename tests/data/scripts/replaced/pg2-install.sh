@@ -16,7 +16,7 @@ find_package
 require_own_files 'After a mistake in replace-host, see pg-witness help replace-a-host'
 if ! is_installed; then
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in replace-host, see pg-witness help replace-a-host' \
-        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /etc/pg-witness/cluster.crt /var/lib/pg-witness/orders
+        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /etc/pg-witness/cluster.crt /etc/pg-witness/orders.seal /var/lib/pg-witness/orders
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in replace-host, see pg-witness help replace-a-host' \
         /etc/patroni/config.yml /etc/patroni/cluster.crt /etc/patroni/cluster.key
     require_source 10.0.4.1 10.0.1.1

@@ -10,7 +10,7 @@ use super::{Proxy, Server};
 use crate::cli::configured::cluster_named;
 use crate::cli::new_cluster::address::HostAddress;
 use crate::cli::new_cluster::{admission, args, host::NewHost, ports::REST_API_PORT};
-use crate::cli::{Failure, dcs, group::Group, output::complain};
+use crate::cli::{Failure, dcs, group::Group, output::complain, seal};
 use crate::config::{self, ConfigSource, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Env, Subnet, shown};
 use crate::host::Document;
 use crate::patroni::{Key, MemberKey, has_nofailover, host_and_port};
@@ -44,6 +44,7 @@ pub(in crate::cli) fn main(args: &HaproxyArgs, env: &Env) -> Result<(), Failure>
     let members = block_on(group.members(&leader)).map_err(failed)?;
     nodes.extend(members.0.into_iter().map(|it| it.address));
     let voters = Vec::from_iter(nodes.iter().filter_map(|it| it.host().parse().ok()));
+    let store = seal::verified(own, &store);
     let store = Vec::from_iter(store.values());
     let (proxy, omitted) = survey(args, &file, &store, &voters).map_err(failed)?;
     let why = "is omitted, because pg_hba may reject some of its logins; --clients admits it";
