@@ -271,7 +271,7 @@ impl Concern {
                 "Stop the process that uses the port, or correct bind_addr; pg-witness retries every second"
             }
             Self::CopiedConfiguration => {
-                "Give that host the pg-witness.json from its own directory, and restart it"
+                "Give that host the pg-witness.json from its own directory, and restart it. On a server, first run pg-witness prepare /etc/patroni/config.yml etcd3-tls"
             }
             Self::PasswordMismatch if is_board => {
                 "If no server accepts this appliance, pg-witness.json on its SD card has a wrong password, or belongs to another cluster. Replace it by this cluster's file for the witness. Otherwise correct the password on the host that is named"

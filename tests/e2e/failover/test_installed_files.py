@@ -26,6 +26,16 @@ EXPLAINED = {
     "/etc/patroni/pg_rewind": ("a rewind waits for a held server or a volume", "new converted standby replaced"),
     "/etc/patroni/pg_basebackup": ("a copy needs no free slot", "new converted standby replaced"),
     "/etc/patroni/commit-guard.so": ("logical replication waits too", "new converted standby replaced"),
+    **{
+        f"{prefix}{path}": (reason, "new converted standby replaced")
+        for prefix in ("", "ownership of ")
+        for path, reason in {
+            f"/etc/pg-witness/{SCOPE}.seal": "the secret of the seal",
+            "/etc/pg-witness/loopback.pem": "TLS on the etcd3 port",
+            "/etc/patroni/loopback.crt": "TLS on the etcd3 port",
+        }.items()
+    },
+    **dict.fromkeys((WITNESS_CONFIG, "etcd3.protocol", "etcd3.cacert"), ("TLS on the etcd3 port", "new converted standby")),
     "comments": ("each comment stands above its own setting", "new converted"),
     "bootstrap.post_bootstrap": ("the command create-roles has the SQL", "new"),
     "bootstrap.dcs.pg_witness_catch_up.generated": ("the revision of the settings", "new converted"),

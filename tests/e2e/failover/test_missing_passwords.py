@@ -61,7 +61,7 @@ def runbook(s):
         install_journalctl(node)
     s.secrets.add(DCS_PASSWORD)
     words = {"RAFT_PASSWORD": RAFT_PASSWORD, "DCS_PASSWORD": DCS_PASSWORD, "chown pg-witness": "chown root"}
-    return Runbook(s, "security.md", HEADING, words=words)
+    return Runbook(s, "manual-setup.md", HEADING, words=words)
 
 
 def assert_protected(s):

@@ -147,7 +147,7 @@ def test_haproxy_config_ignores_forged_keys(s):
 
 def add_the_seal(s, hosts, first_step=1):
     """Follows "Adding the seal", and copies the secret as root."""
-    book = Runbook(s, "security.md", "Adding the seal", hosts)
+    book = Runbook(s, "manual-setup.md", "Adding the seal", hosts)
     book.skip(through=first_step - 1)
     book.run(through=1)
     source, target = book.hosts["pg1"], book.hosts["pg2"]
