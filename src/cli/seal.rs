@@ -8,7 +8,7 @@ use std::sync::Arc;
 use pysyncobj::Value;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::configured::cluster_named;
+use super::configured::{cluster_named, usable};
 use super::failure::Failure;
 use super::group::Group;
 use super::options::ConfigOption;
@@ -16,7 +16,7 @@ use super::output::print;
 use super::{dcs, password};
 use crate::config::seal::{self as secrets_file, SealSecrets};
 use crate::config::{self, ClusterConfig, Config, ConfigSource, Env, Source, shown};
-use crate::config::{DEFAULT_FILE, DEFAULT_PATRONI_FILE};
+use crate::config::{DEFAULT_FILE, DEFAULT_PATRONI_FILE, PatroniServer};
 use crate::host::file::{self, Ownership};
 use crate::host::paths::PATRONI_DIRECTORY;
 use crate::host::{Document, patronictl, retry};
@@ -32,7 +32,7 @@ const TEMPORARY_KEY: &str = "pg_witness_sealing";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SealArgs {
-    /// The cluster, if several have an etcd3 port on this host.
+    /// The cluster. By default, it is the one that serves this host's Patroni.
     #[arg(value_name = "CLUSTER")]
     name: Option<String>,
     /// Accept values without a seal, until this command runs without the option.
@@ -43,13 +43,16 @@ pub(super) struct SealArgs {
 }
 
 pub(super) fn main(args: &SealArgs, env: &Env) -> Result<(), Failure> {
-    let config = config::load(&args.config.source(), env)?;
+    let config = usable(&args.config.source(), env)?;
     let mut servers = config.clusters.iter().filter(|it| it.etcd3.is_some());
     let cluster = match (&args.name, servers.next(), servers.next()) {
         (Some(name), ..) => cluster_named(&config, name)?,
         (None, Some(_), Some(_)) => {
-            let why = "several clusters have an etcd3 port on this host; name one";
-            return Err(Failure::Failed(why.into()));
+            let patroni = PatroniServer::read(DEFAULT_PATRONI_FILE.as_ref());
+            let why = || {
+                Failure::Failed("several clusters have an etcd3 port on this host; name one".into())
+            };
+            cluster_named(&config, &patroni.ok_or_else(why)?.scope)?
         }
         (None, only, _) => only.ok_or_else(no_port)?,
     };
@@ -110,7 +113,7 @@ impl SealingServer {
             return Ok(None);
         }
         let source = ConfigSource::named(Some(DEFAULT_FILE.into()));
-        let config = config::load(&source, &Env::of_process())?;
+        let config = usable(&source, &Env::of_process())?;
         let cluster = config.clusters.iter().find(|it| it.name == scope);
         Ok(cluster.and_then(|it| Self::of(&config, it)))
     }
@@ -226,7 +229,10 @@ impl SealingServer {
         })?;
         let ownership = Ownership::of(&account).with_mode(0o600);
         file::write(&self.path, secrets.text().as_bytes(), ownership)?;
-        self.is_running().then(|| self.reload()).unwrap_or(Ok(()))
+        if self.is_running() {
+            self.reload()?;
+        }
+        Ok(())
     }
 
     /// Signals the process itself, because a hand-made server can lack the package's unit.

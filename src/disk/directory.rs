@@ -45,7 +45,7 @@ pub fn is_in_use(dir: &Path) -> bool {
     file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
-/// Returns the ID of the process that was the last to lock the folder.
+/// Returns the ID of the process that was the last to lock the directory.
 pub fn user_of(dir: &Path) -> Option<i32> {
     std::fs::read_to_string(dir.join(LOCK))
         .ok()?
@@ -54,7 +54,7 @@ pub fn user_of(dir: &Path) -> Option<i32> {
         .ok()
 }
 
-/// Returns `true` if version 0.10.0 or an earlier one was the last to lock the folder. Those versions write no line break
+/// Returns `true` if version 0.10.0 or an earlier one was the last to lock the directory. Those versions write no line break
 /// after their process ID.
 pub fn was_downgraded(dir: &Path) -> bool {
     let text = std::fs::read(dir.join(LOCK)).unwrap_or_default();

@@ -12,7 +12,7 @@ use crate::patroni::servers::PostgresServer;
 use crate::patroni::{Key, MemberKey, has_nofailover, host_and_port};
 use crate::reactor::Instant;
 use crate::seal::{Defect, Seal};
-use crate::util::format::shown;
+use crate::util::format::in_sentence;
 use crate::util::json::Object;
 
 /// How long a hidden key is reported. A forged value is replaced within seconds, but a notification waits three minutes.
@@ -109,7 +109,7 @@ impl Member {
             .filter_map(|it| Some((it.key.as_str()?, Record(it.stored.as_ref()?))));
         for (key, record) in written.chain(all.into_iter().flatten()) {
             if let Some(defect) = self.seal.observe(key, record, self.now) {
-                let (name, defect, key) = (&self.name, describe(defect), shown(key));
+                let (name, defect, key) = (&self.name, describe(defect), in_sentence(key));
                 log::error!("{name}: etcd3: hiding a key from Patroni, because it {defect}: {key}");
             }
         }
@@ -141,7 +141,7 @@ impl Member {
             Some(_) => {
                 let local = self.local.borrow();
                 let key = rule.unsealed(&local.store);
-                let why = key.map(|it| format!("{} has no valid seal", shown(it)));
+                let why = key.map(|it| format!("{} has no valid seal", in_sentence(it)));
                 let why = why.unwrap_or("a Patroni or the witness is down".into());
                 (Concern::SealNotEnforced, why)
             }
@@ -157,7 +157,7 @@ impl Member {
     fn hidden_keys(&self) -> Option<String> {
         let hidden = self.seal.hidden.iter();
         let recent = hidden.filter(|(_, it)| self.since(it.1) < HIDDEN_KEY_TIME);
-        let keys = recent.map(|(key, it)| format!("{} {}", shown(key), describe(it.0)));
+        let keys = recent.map(|(key, it)| format!("{} {}", in_sentence(key), describe(it.0)));
         keys.reduce(|all, key| all + "; " + &key)
     }
 }

@@ -52,7 +52,7 @@ pub enum Defect {
     Outdated,
 }
 
-/// What a client is shown of one key.
+/// A client's view of one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shown<'a> {
     /// The record in the store.

@@ -225,7 +225,7 @@ fn connections(cluster: &NewCluster) -> String {
 
 fn create_certificates(cluster: &NewCluster) -> Vec<String> {
     let scope = &cluster.name;
-    // Python 3.13 rejects a CA without keyUsage.
+    // Strict clients, such as those of Python 3.13, reject a CA without keyUsage.
     let mut commands = vec![format!(
         "{REQUEST} -days 3650 -subj '/O={scope}/CN=Cluster CA' -addext keyUsage=critical,keyCertSign \
          -keyout {scope}/ca.key -out {scope}/ca.crt"

@@ -8,8 +8,9 @@ use crate::failover::NoteReason::{Cluster, Member};
 use crate::failover::{Concern, Level, Note, NoteReason, Remedy, Topic};
 
 /// Advice that a default setup gets permanently, and its summary.
-const SUMMARIES: [(NoteReason, &str); 15] = [
+const SUMMARIES: [(NoteReason, &str); 16] = [
     (Member(Concern::NoPassword), "set a Raft password"),
+    (Member(Concern::NoSeal), "add the seal"),
     (Cluster(Topic::OldPysyncobj), "upgrade PySyncObj"),
     (Cluster(Topic::NoFailsafeMode), "enable failsafe_mode"),
     (Cluster(Topic::NoSyncCheck), "enable the sync check"),

@@ -28,7 +28,9 @@ class Member(Host):
     def post(self, path, body):
         """Returns the response to a request of a client that has logged in."""
         connection = http.client.HTTPConnection(self.settings["etcd3"]["listen"], timeout=30)
-        connection.request("POST", "/v3/auth/authenticate", json.dumps({"name": "patroni", "password": LOGIN["password"]}))
+        connection.request(
+            "POST", "/v3/auth/authenticate", json.dumps({"name": "patroni", "password": LOGIN["password"]})
+        )
         token = json.loads(connection.getresponse().read())["token"]
         connection.request("POST", f"/v3/{path}", json.dumps(body), {"Authorization": token})
         return connection.getresponse()
@@ -66,7 +68,10 @@ def group(tmp_path):
             (tmp_path / name).mkdir()
             hosts.append(stack.enter_context(Member(tmp_path / name, name)))
         for host in hosts:
-            host.settings |= {"partner_addrs": [it.address for it in hosts if it is not host], "password": RAFT_PASSWORD}
+            host.settings |= {
+                "partner_addrs": [it.address for it in hosts if it is not host],
+                "password": RAFT_PASSWORD,
+            }
             host.settings["etcd3"] |= LOGIN
             if host is not hosts[2]:
                 host.file.with_name("main.seal").write_text("s" * 32 + "\r\n", "utf-16")
@@ -97,7 +102,9 @@ def test_forged_values_are_hidden_from_reads_and_watches_and_after_a_restart(gro
     assert ("members/pg2", "") in events and "forged" not in dict.fromkeys(value for _, value in events)
     shown = {"config": "first", "leader": "pg1"}
     assert pg1.keys() == pg2.keys() == shown
-    await_all([pg1, pg2], lambda it: "hidden-key" in it.alarms() and f"{PREFIX}config has no seal" in it.note("hidden-key"))
+    await_all(
+        [pg1, pg2], lambda it: "hidden-key" in it.alarms() and f"{PREFIX}config has no seal" in it.note("hidden-key")
+    )
     assert "adding-the-seal" in command("status", "-v", forger.file)[1] and not forger.note("hidden-key")
     await_that(lambda: forger.keys()["config"] == "first", 10, "a server to restore the configuration")
 
@@ -161,7 +168,8 @@ def test_unusable_secret_is_refused(group):
 
 
 @pytest.mark.parametrize(
-    ("is_older", "secret", "warns"), [(True, "s\n", True), (True, "s\n-\n", False), (True, None, False), (False, "s\n", False)]
+    ("is_older", "secret", "warns"),
+    [(True, "s\n", True), (True, "s\n-\n", False), (True, None, False), (False, "s\n", False)],
 )
 def test_package_warns_of_a_downgrade_without_its_step(tmp_path, is_older, secret, warns):
     for directory in ("usr/bin", "etc/pg-witness"):
@@ -170,5 +178,7 @@ def test_package_warns_of_a_downgrade_without_its_step(tmp_path, is_older, secre
     if secret:
         (tmp_path / "etc/pg-witness/main.seal").write_text(secret)
     script = ["sh", paths.ROOT / "image/debian/postrm", "upgrade", "0.10.0-1"]
-    done = subprocess.run(script, env={**os.environ, "DPKG_ROOT": str(tmp_path)}, capture_output=True, text=True, check=True)
+    done = subprocess.run(
+        script, env={**os.environ, "DPKG_ROOT": str(tmp_path)}, capture_output=True, text=True, check=True
+    )
     assert ("pg-witness seal --accept-unsealed" in done.stderr) == warns, done

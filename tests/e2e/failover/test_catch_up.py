@@ -213,7 +213,9 @@ def test_recovery_between_the_two_runs_hides_no_key(s):
     primary.store.stop()
     shell(primary, f"pg-witness recover --accept-loss --primary {primary.name} {SCOPE}")
     primary.store.start()
-    await_that(lambda: f"members/{primary.name}" in primary.host.shell("pg-witness dcs list", False).stdout, 60, s.describe)
+    await_that(
+        lambda: f"members/{primary.name}" in primary.host.shell("pg-witness dcs list", False).stdout, 60, s.describe
+    )
     s.application.await_writes(20)
     for member in (standby, s.witness):
         member.host.shell(f"pg-witness reset {SCOPE}")

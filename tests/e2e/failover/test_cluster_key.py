@@ -96,7 +96,9 @@ def assert_old_key_is_useless(s, nodes):
         assert not is_accepted(s, node, old)
         assert is_accepted(s, node, [s.primary().host.path(f"/etc/patroni/{it.name}") for it in old])
         assert_lacks(node.host, old[0].read_text())
-    secrets = {it.host.path(SECRET).read_text() for it in s.nodes.values() if it.store and it.host.path(SECRET).exists()}
+    secrets = {
+        it.host.path(SECRET).read_text() for it in s.nodes.values() if it.store and it.host.path(SECRET).exists()
+    }
     for old_secret in s.generated.glob("pg1/*.seal"):
         (secret,) = secrets
         assert len(secret.split()) == 1 and secret != old_secret.read_text()

@@ -35,7 +35,9 @@ EXPLAINED = {
             "/etc/patroni/loopback.crt": "TLS on the etcd3 port",
         }.items()
     },
-    **dict.fromkeys((WITNESS_CONFIG, "etcd3.protocol", "etcd3.cacert"), ("TLS on the etcd3 port", "new converted standby")),
+    **dict.fromkeys(
+        (WITNESS_CONFIG, "etcd3.protocol", "etcd3.cacert"), ("TLS on the etcd3 port", "new converted standby replaced")
+    ),
     "comments": ("each comment stands above its own setting", "new converted"),
     "bootstrap.post_bootstrap": ("the command create-roles has the SQL", "new"),
     "bootstrap.dcs.pg_witness_catch_up.generated": ("the revision of the settings", "new converted"),
@@ -134,6 +136,9 @@ def test_each_difference_from_the_previous_release_is_explained(s):
     layouts.convert(s)
     lost = s.standby()
     survivor = s.other(lost).host
+    # The previous release does not know the port's key pair, and would ask for copies of it.
+    survivor.shell(f"pg-witness config remove {PATRONI_CONFIG} etcd3.protocol etcd3.cacert")
+    survivor.shell(f"pg-witness config remove {WITNESS_CONFIG} clusters.0.etcd3.cert_file")
     lost.isolate("unplug")
     replace = f"replace-host {lost.name}"
     await_that(

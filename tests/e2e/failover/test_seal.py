@@ -23,7 +23,9 @@ SECRET = f"/etc/pg-witness/{SCOPE}.seal"
 
 
 def await_hidden(node, key):
-    await_that(lambda: f"/service/{SCOPE}/{key} " in status(node).partition("has been hidden")[2], 60, lambda: status(node))
+    await_that(
+        lambda: f"/service/{SCOPE}/{key} " in status(node).partition("has been hidden")[2], 60, lambda: status(node)
+    )
 
 
 def await_enforced(s):
@@ -101,7 +103,10 @@ def test_forged_values_of_the_other_keys_run_no_command(s):
     standby = s.standby().name
     others = {**member, "name": name, "scope": SCOPE, "path": f"/service/{SCOPE}"}
     for values in (
-        {"sync": {"leader": s.primary().name, "sync_standby": f"{standby},{name}"}, "history": [[1, 2, name, name, name]]},
+        {
+            "sync": {"leader": s.primary().name, "sync_standby": f"{standby},{name}"},
+            "history": [[1, 2, name, name, name]],
+        },
         {"status": {"optime": 1, "slots": {name: 1}, "retain_slots": [name]}, "failover": {"member": name}},
         {"leader": name, "members/": member, "../../pg-witness/recovery": others},
         {"leader": standby, "sync": {"leader": standby, "sync_standby": name}},
@@ -130,8 +135,12 @@ def test_server_without_the_current_configuration_does_not_revert_it(s, data, fo
         assert s.await_well() is primary
         primary.crash()
         s.await_failover(primary)
-        assert json.loads(cache.read_text()) == current and record in (standby.postgres_data / "pg_hba.conf").read_text()
-    await_that(lambda: s.witness.host.shell("pg-witness dcs get config", check=False).stdout and is_restored(s), 20, s.describe)
+        assert (
+            json.loads(cache.read_text()) == current and record in (standby.postgres_data / "pg_hba.conf").read_text()
+        )
+    await_that(
+        lambda: s.witness.host.shell("pg-witness dcs get config", check=False).stdout and is_restored(s), 20, s.describe
+    )
     assert stored(s, "config") == current
     primary.start()
     s.await_well()
@@ -160,7 +169,10 @@ def add_the_seal(s, hosts, first_step=1):
 def test_hand_made_cluster_gets_the_seal_and_a_different_secret_is_repaired(s):
     primary, standby = s.primary(), s.standby()
     hosts = {"pg1": primary, "pg2": standby, "witness": s.witness}
-    for command in ("pg-witness seal --accept-unsealed", f"rm {SECRET}; pkill -HUP -F /var/lib/pg-witness/{SCOPE}/lock"):
+    for command in (
+        "pg-witness seal --accept-unsealed",
+        f"rm {SECRET}; pkill -HUP -F /var/lib/pg-witness/{SCOPE}/lock",
+    ):
         for node in s.nodes.values():
             shell(node, command)
     await_that(lambda: all("help adding-the-seal" in status(it, "-v") for it in s.nodes.values()), 30, s.describe)

@@ -67,7 +67,8 @@ def harmful_member(s: Cluster) -> dict[str, Any]:
 def forging(s: Cluster, values: Mapping[str, Any]) -> Iterator[None]:
     """Writes each of `values` five times a second. None deletes a key."""
     texts = {
-        f"/service/{SCOPE}/{key}": it if it is None or isinstance(it, str) else json.dumps(it) for key, it in values.items()
+        f"/service/{SCOPE}/{key}": it if it is None or isinstance(it, str) else json.dumps(it)
+        for key, it in values.items()
     }
     argv = [sys.executable, "-c", _CLIENT, s.witness.host.path(WITNESS_CONFIG).read_text(), json.dumps(texts)]
     log = s.folder / f"forger-{len(list(s.folder.glob('forger-*')))}.log"

@@ -357,7 +357,8 @@ fn data_node_members_do_not_count_as_witnesses() {
                 known.len() == 3 && known.iter().all(|member| member.version.is_some())
             })
             .await;
-            assert!(concerns(member).is_empty(), "{:?}", concerns(member));
+            let found = concerns(member);
+            assert!(found.iter().all(|it| *it == "no-seal"), "{found:?}");
         }
         // A second witness does not join, and its status offers only one remedy.
         let [more] = addresses();

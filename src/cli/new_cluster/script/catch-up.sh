@@ -60,11 +60,13 @@ update_wrappers() {
     esac
 }
 
-# Without the cluster's key, the operator must copy the secret to the other server.
-add_seal() {
+secure_store() {
     [ -e /etc/pg-witness/config ] && [ -n "$(own etcd3)" ] || return 0
+    # The next pg-witness maintain lets Patroni use this key pair.
+    prepare etcd3-key
+    # Without the cluster's key, the operator must copy the secret to the other server.
     if [ -e /etc/patroni/cluster.key ]; then
-        reported pg-witness seal "$(own scope)"
+        reported pg-witness seal
     elif [ ! -e "/etc/pg-witness/$(own scope).seal" ]; then
         echo 'Note: this server has no seal. See pg-witness help adding-the-seal.'
     fi
@@ -92,9 +94,7 @@ require_earlier_steps
 
 update_wrappers
 prepare guard
-# The next pg-witness maintain lets Patroni use this key pair.
-prepare etcd3-key
-add_seal
+secure_store
 update_functions
 ! "$is_primary" || prepare rewind-slot
 
