@@ -218,8 +218,7 @@ fn each_key_that_patroni_takes_for_a_member_needs_a_seal() {
 /// Each order of the servers' commands, and of an edit through a server that lacks the secret.
 #[test]
 fn seal_is_enforced_only_when_every_key_has_one() {
-    for first in 0..2 {
-        let second = 1 - first;
+    for (first, second) in [(0, 1), (1, 0)] {
         let mut cluster = Cluster::running(Default::default());
         cluster.restart(first, secrets(&["a"]));
         for config in ["second", "third"] {

@@ -180,6 +180,7 @@ def test_each_step_survives_restarts_a_failover_and_a_downgrade(s, step):
     if step.endswith("changed"):
         Runbook(s, "configuration.md", "TLS on loopback").run()
         await_status(s, ADVICE, is_present=False, options="-v")
+    Runbook(s, "upgrading.md", "Downgrading to 0.10.0").run()
     change_to(s, built.program(PREVIOUS), ORDER)
     assert "Leader" in s.patronictl("list")
     assert mock_receives_password(s) == (step == "caught up")

@@ -75,6 +75,9 @@ def install_node(s: "Cluster", node: Node) -> None:
             s.edit(node, lambda config: config.pop("probe"))
     if not s.options.patroni_defaults:
         prepare_server(node, s.generated / source)
+    if s.options.dcs in ("raft", "mixed"):
+        # Such a cluster is hand-made, and the seal would hide the keys of a Patroni with `raft:`.
+        node.host.path(f"/etc/pg-witness/{SCOPE}.seal").unlink(missing_ok=True)
     text = read("patroni.yml")
     s.secrets.update(re.findall(r'password: "(.+)"', text))
     patroni = {**yaml.safe_load(text), "name": node.name}
@@ -93,9 +96,9 @@ def prepare_server(node: Node, directory: Path) -> None:
     the commit guard and the kernel's settings, if it has any."""
     script = directory / "install.sh"
     previous = r"\. \./sizing|size_memory|.* size_cluster|wrap_postgres|wrap_base_backup|shorten_keepalive|solicit_neighbors_sooner"
-    functions = rf"add \S+ \S+\.(?:crt|key|secret{'|seal' * bool(node.store)})|pg-witness prepare|{previous}"
+    functions = rf"add \S+ \S+\.(?:crt|key|secret|seal)|pg-witness prepare|{previous}"
     lines = re.findall(rf"(?m)^(?:{functions})\b.*", script.read_text() if script.exists() else "")
-    lines = [it for it in lines if node.store or "etcd3" not in it]
+    lines = [it for it in lines if node.store or not re.search(r"etcd3|\.seal", it)]
     if lines:
         script_text = "\n".join(["set -eu", f"cd {directory}", ". ./functions.sh", *lines])
         node.host.shell(script_text.replace("add pg-witness ", f"add {node.account} "))
