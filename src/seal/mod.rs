@@ -13,7 +13,8 @@
 //! A server that has just received the secret does not enforce the seal yet, because it would hide the other server's
 //! keys. It begins once every server's keys are sealed. No value in the store ends the enforcement.
 //!
-//! The store and the interventions ignore seals, so that a hidden key cannot disarm a protection.
+//! The store and the decisions of the interventions ignore seals, so that a hidden key cannot disarm a protection.
+//! Any address at which a server logs in must come from [`Seal::value`].
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,7 @@ use crate::util::bugs::{Bug, planted};
 
 mod tags;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 /// The newest verified value of one `config`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -216,6 +217,11 @@ impl Seal {
             Shown::Retained(value) => Some(value),
             Shown::Absent | Shown::Unknown => None,
         }
+    }
+
+    /// Returns [`Self::value`] for the record in `store`.
+    pub fn stored_value<'a>(&'a self, store: &'a Store, key: &str) -> Option<&'a str> {
+        self.value(key, store.record(key))
     }
 
     /// Returns the keys that begin with `prefix`, with the records that a client is shown. A record is `None`

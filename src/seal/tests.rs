@@ -13,7 +13,7 @@ fn secrets(names: &[&str]) -> SealSecrets {
     SealSecrets::new(names.iter().copied().map(derive).collect())
 }
 
-fn enforcing(names: &[&str]) -> Seal {
+pub(crate) fn enforcing(names: &[&str]) -> Seal {
     Seal::new(Some(secrets(names)), Some(Retained::new()))
 }
 

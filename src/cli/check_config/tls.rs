@@ -124,7 +124,12 @@ pub async fn connections(config: &Config) -> Vec<CheckResult> {
     if config.probe.enabled {
         let runner = std::rc::Rc::new(ProbeRunner::default());
         for server in database_servers(config).await {
-            let (runner, options) = (runner.clone(), ProbeOptions::from(&config.probe));
+            let mut probe = config.probe.clone();
+            // One of a server's partners is the witness, which could relay the login to a server.
+            if server.is_guessed && config.clusters.iter().any(|it| it.etcd3.is_some()) {
+                probe.password = None;
+            }
+            let (runner, options) = (runner.clone(), ProbeOptions::from(&probe));
             tasks.push(reactor::spawn(async move {
                 let postgresql = postgresql(&runner, &server, &options).await;
                 let rest_api = rest_api(&runner, &server, &options).await;

@@ -9,7 +9,7 @@ use super::{Tenure, next_record};
 use crate::driver::Driver;
 use crate::failover::{MarkRecord, StoredMark};
 use crate::interventions::Interventions;
-use crate::kv::Store;
+use crate::member::replication::client::StoreView;
 use crate::probe::mark::Marker;
 use crate::reactor::{self, Instant, Timer};
 use crate::util::limits::{MARK_INTERVAL, WRITE_LOGIN_BACKOFF_MAX, WRITE_RESULTS_MAX};
@@ -34,8 +34,11 @@ struct Results {
 impl Interventions {
     /// Returns the record to store with a write of the `status` key under `path`, and starts marking if that
     /// is due. Patroni writes that key whenever the WAL has grown, which each mark causes too.
-    pub(crate) fn collect_mark(&self, store: &Store, path: &str) -> MarkRecord {
-        let (tenure, mut all) = (Tenure::of(store, path), self.markings.0.borrow_mut());
+    pub(crate) fn collect_mark(&self, view: &StoreView<'_>, path: &str) -> MarkRecord {
+        let (tenure, mut all) = (
+            Tenure::of(view.store, view.seal, path),
+            self.markings.0.borrow_mut(),
+        );
         all.retain(|of, it| {
             !it.task.is_finished() && (of != path || Some(&it.tenure) == tenure.as_ref())
         });
@@ -60,7 +63,7 @@ impl Interventions {
             results.uncollected = None;
             results.record.clone()
         });
-        next_record(store, path, own.unwrap_or_default())
+        next_record(view.store, path, own.unwrap_or_default())
     }
 }
 
@@ -79,7 +82,7 @@ async fn keep_marking(
             .uncollected
             .is_none_or(|it| it.elapsed() < tenure.ttl);
         let current = driver
-            .view_store(|it| Tenure::of(it.store, &path))
+            .view_store(|it| Tenure::of(it.store, it.seal, &path))
             .flatten();
         is_collected && current.as_ref() == Some(&tenure)
     };

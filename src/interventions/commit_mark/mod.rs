@@ -17,6 +17,7 @@ use crate::patroni::conn_url::{self, Host};
 use crate::patroni::{Config, Key, MemberKey, Requested, SyncMode};
 use crate::probe::mark::{Possession, Shortfall};
 use crate::reactor::Instant;
+use crate::seal::Seal;
 use crate::util::bugs::{Bug, planted};
 use crate::util::limits::STATUS_MEMBERS_MAX;
 
@@ -122,13 +123,15 @@ pub(super) struct Tenure {
 }
 
 impl Tenure {
-    /// Returns the current tenure, if the cluster at `path` is synchronous.
-    pub(super) fn of(store: &Store, path: &str) -> Option<Self> {
+    /// Returns the current tenure, if the cluster at `path` is synchronous. The marking logs in at the address
+    /// in the primary's member key, which therefore needs its seal (S35).
+    pub(super) fn of(store: &Store, seal: &Seal, path: &str) -> Option<Self> {
         let leader = store.record(&Key::Leader.at(path))?;
         let primary = leader.value()?;
         let config =
             Some(config(store, path, primary)).filter(|it| it.synchronous_mode != SyncMode::Off)?;
-        let hosts = conn_url::hosts(&member_key(store, path, primary).conn_url()?).ok()?;
+        let member = seal.stored_value(store, &Key::Member(primary).at(path))?;
+        let hosts = conn_url::hosts(&MemberKey::parse(member).conn_url()?).ok()?;
         Some(Self {
             primary: primary.into(),
             host: hosts.into_iter().next()?,

@@ -213,8 +213,18 @@ fn mark_ends_with_its_database_and_with_synchronous_mode() {
 }
 
 #[test]
+fn mark_is_not_committed_at_an_address_without_a_seal() {
+    let store = store(&[SYNCHRONOUS, LEADER, PRIMARY], &MarkRecord::default());
+    assert_eq!(
+        Tenure::of(&store, &crate::seal::tests::enforcing(&["secret"]), PATH),
+        None
+    );
+}
+
+#[test]
 fn each_put_of_the_leader_key_begins_a_tenure() {
-    let tenure = |keys: &[_]| Tenure::of(&store(keys, &MarkRecord::default()), PATH);
+    let tenure =
+        |keys: &[_]| Tenure::of(&store(keys, &MarkRecord::default()), &Seal::default(), PATH);
     let first = tenure(&[SYNCHRONOUS, LEADER, PRIMARY]);
     assert!(first.is_some() && first != tenure(&[SYNCHRONOUS, PRIMARY, LEADER]));
     assert_eq!(

@@ -12,6 +12,7 @@ use crate::patroni::conn_url::{self, Host};
 use crate::patroni::{Config, Key, MemberKey, Sync};
 use crate::probe::sync_check::CommitBehaviour;
 use crate::reactor::Instant;
+use crate::seal::Seal;
 use crate::util::bugs::{Bug, planted};
 use crate::util::limits::{SYNC_PROOF_AGE_MAX, WRITE_RESULTS_MAX};
 
@@ -46,20 +47,21 @@ pub struct SyncSubject {
 
 impl SyncSubject {
     /// Returns the subject for each `sync` key in the store.
-    fn all(store: &Store) -> Vec<Self> {
+    fn all(store: &Store, seal: &Seal) -> Vec<Self> {
         let keys = store.records().filter_map(|(key, _)| Key::parse(key));
         let paths = keys
             .filter(|(_, key)| *key == Key::Sync)
             .take(WRITE_RESULTS_MAX);
         paths
-            .filter_map(|(path, _)| Self::of(store, path))
+            .filter_map(|(path, _)| Self::of(store, seal, path))
             .collect()
     }
 
-    /// Returns the subject for the `sync` key under `path`, if that key names a leader.
-    pub fn of(store: &Store, path: &str) -> Option<Self> {
+    /// Returns the subject for the `sync` key under `path`, if that key names a leader. The check logs in at the
+    /// address in that server's member key, which therefore needs its seal (S35).
+    pub fn of(store: &Store, seal: &Seal, path: &str) -> Option<Self> {
         let sync = Sync::parse(store.value(&Key::Sync.at(path))?)?;
-        let primary = store.value(&Key::Member(sync.leader.raw()).at(path));
+        let primary = seal.stored_value(store, &Key::Member(sync.leader.raw()).at(path));
         let has_member_key = primary.is_some();
         let primary = MemberKey::parse(primary.unwrap_or_default());
         let config = store.value(&Key::Config.at(path));

@@ -121,7 +121,7 @@ impl Interventions {
         };
         let scopes = self
             .driver
-            .view_store(|it| SyncSubject::all(it.store))
+            .view_store(|it| SyncSubject::all(it.store, it.seal))
             .unwrap_or_default()
             .into_iter()
             .map(advance)

@@ -7,6 +7,7 @@ use super::*;
 use crate::interventions::key_transfer::rewrite_sync;
 use crate::interventions::key_transfer::tests::TestStore;
 use crate::member::report::sync_results;
+use crate::seal::tests::enforcing;
 
 const PATH: &str = "/service/orders";
 const ALONE: &str = r#"{"leader": "a", "sync_standby": null}"#;
@@ -27,7 +28,7 @@ fn cluster(sync: &str, release: &str) -> (TestStore, SyncSubject) {
     let member = format!(r#"{{"conn_url": "postgres://a:5432/postgres", "version": "{release}"}}"#);
     set(&mut store, &Key::Member("a").at(PATH), &member, 0);
     set(&mut store, &Key::Sync.at(PATH), sync, 0);
-    let subject = SyncSubject::of(&store.0, PATH).unwrap();
+    let subject = SyncSubject::of(&store.0, &Seal::default(), PATH).unwrap();
     (store, subject)
 }
 
@@ -54,11 +55,25 @@ fn only_a_first_standby_needs_a_proof() {
 }
 
 #[test]
+fn check_does_not_log_in_at_an_address_without_a_seal() {
+    let mut store = TestStore::new();
+    set(&mut store, &Key::Sync.at(PATH), ALONE, 0);
+    set(
+        &mut store,
+        &Key::Member("a").at(PATH),
+        r#"{"conn_url":"postgres://witness/x"}"#,
+        0,
+    );
+    let host = |seal| SyncSubject::of(&store.0, &seal, PATH).unwrap().host;
+    assert!(host(Seal::default()).is_some() && host(enforcing(&["secret"])).is_none());
+}
+
+#[test]
 fn first_standby_needs_a_proof_while_the_primary_has_no_member_key() {
     let mut store = TestStore::new();
     set(&mut store, &Key::Sync.at(PATH), ALONE, 0);
     assert!(
-        SyncSubject::of(&store.0, PATH)
+        SyncSubject::of(&store.0, &Seal::default(), PATH)
             .unwrap()
             .needs_proof_for(PAIR)
     );

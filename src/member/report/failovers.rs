@@ -221,7 +221,7 @@ impl Member {
     pub(crate) fn last_known_server(&self, path: &str, name: &str) -> Option<PostgresServer> {
         let key = Key::Member(name).at(path);
         let current = self.view_store(|it| {
-            let value = it.seal.value(&key, it.store.record(&key))?;
+            let value = it.seal.stored_value(it.store, &key)?;
             servers::of_store([(&*key, value)].into_iter()).pop()
         });
         let known = self.servers.primaries.known_server(path, name);

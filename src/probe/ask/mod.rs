@@ -69,8 +69,7 @@ impl ProbeOutcome {
 ///
 /// Every server in the store is probed, wherever it is: a replica need not be a member
 /// of the Raft group, so no other source has its address. Whoever can write to the
-/// store already controls the data nodes, because Patroni executes commands from it,
-/// and learns from a probe only whether a port of this network is open. The exception
+/// store learns from a probe only whether a port of this network is open. The exception
 /// are addresses that only this host can reach, such as its loopback or a cloud's
 /// metadata service. No server of another host has such an address, so it is probed
 /// only if the configuration says that the cluster is there.

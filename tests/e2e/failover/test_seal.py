@@ -20,6 +20,8 @@ from framework.patroni.wire import MockServer, readable, secrets_of
 from .test_rolling_upgrade import PREVIOUS, change_to, install
 
 SECRET = f"/etc/pg-witness/{SCOPE}.seal"
+#: A longer Raft log is compacted, so that an absent member needs a snapshot.
+LOG_ENTRIES_MAX = 1024
 
 
 def await_hidden(node, key):
@@ -49,17 +51,24 @@ def is_restored(s):
     return await_that(lambda: "callbacks" not in stored(s, "config")["postgresql"], 20, s.describe)
 
 
-def mock_on_the_witness(s):
+def mock_on_the_witness(s, **options):
     """With `--tls`, the mock has the witness's own certificate."""
     own = [s.witness.host.path(f"/etc/pg-witness/server.{it}") for it in ("crt", "key")]
-    mock = MockServer(s.witness.machine, own if own[0].exists() else Authority(s.folder).issue("mock"))
+    mock = MockServer(s.witness.machine, own if own[0].exists() else Authority(s.folder).issue("mock"), **options)
     s.held.append(mock)
     return mock
 
 
 def assert_no_server_has_connected(s, mock):
     assert not readable(secrets_of(s), mock.received)
-    assert {address for address, _ in mock.connections} <= {s.witness.machine.address}
+    assert {address for address, _ in mock.connections} <= {s.witness.machine.address}, mock.connections
+
+
+def lead_from_the_witness(s):
+    own = "$(pg-witness config get /etc/pg-witness/config clusters.0.self_addr)"
+    leader = "$(pg-witness raft members | awk '/leader/ { print $1 }')"
+    transfer = f"pg-witness raft transfer {leader} {own}; pg-witness raft members | grep {own}.*leader"
+    await_that(lambda: s.witness.host.shell(transfer, check=False).returncode == 0, 60, s.describe, every_s=1)
 
 
 @scenario(**README, tier="default", raft_leader="primary")
@@ -71,17 +80,16 @@ def test_forger_runs_no_command_and_receives_no_password(s):
     with forging(s, {**lasting, f"members/{primary.name}": {**member, "role": "primary"}}):
         await_hidden(standby, f"members/{primary.name}")
         await_hidden(primary, "config")
+        # The mark and the sync check read the primary's address in each cycle.
+        s.endure(3 * s.timing["loop_wait"])
     s.await_well()
 
-    with forging(s, lasting):
-        # A server without Raft state receives the keys in a snapshot of the witness.
-        s.give_raft_to(s.witness.name)
-        standby.store.stop()
-        for name in ("log-a", "log-b", "hard-state"):
-            standby.host.shell(f"rm /var/lib/pg-witness/{SCOPE}/{name}")
+    lead_from_the_witness(s)
+    standby.store.stop()
+    with forging(s, lasting, padding=3 * LOG_ENTRIES_MAX):
         standby.store.start()
+        await_that(lambda: "installing a snapshot from" in standby.store.log.read_text(), 60, s.describe)
         await_hidden(standby, "members/other")
-        await_that(standby.votes, 60, s.describe)
         assert s.await_well() is primary
         primary.crash()
         s.await_failover(primary)
@@ -145,6 +153,16 @@ def test_server_without_the_current_configuration_does_not_revert_it(s, data, fo
     primary.start()
     s.await_well()
     assert_unharmed(s)
+
+
+@scenario(**LIGHT, addons=(WithTls,))
+def test_check_config_does_not_log_in_on_the_witness(s):
+    """Without the service, the command tries each partner. The witness's certificate is valid for its host."""
+    standby, mock = s.standby(), mock_on_the_witness(s, asks_for_scram=True)
+    standby.store.stop()
+    standby.host.shell("pg-witness check-config --online", check=False)
+    standby.store.start()
+    assert b"write_check" in mock.received and b"SCRAM-SHA-256" not in mock.received
 
 
 @scenario(**README)

@@ -14,25 +14,33 @@ from .parts import Program
 MARKER = "/var/lib/postgresql/marker"
 #: Patroni's own client of a Raft group. Each new value keeps the fields of the old one, including its seal.
 _CLIENT = """
-import json, sys, time
+import json, sys, threading, time
 from patroni.dcs.raft import KVStoreTTL
-cluster, values = json.loads(sys.argv[1])["clusters"][0], json.loads(sys.argv[2])
-members = [cluster["self_addr"], *cluster["partner_addrs"]]
-store = KVStoreTTL(None, None, None, partner_addrs=members, password=cluster["password"], patronictl=True)
+cluster, values, padding = map(json.loads, sys.argv[1:])
+members, ready = [cluster["self_addr"], *cluster["partner_addrs"]], threading.Event()
+store = KVStoreTTL(ready.set, None, None, partner_addrs=members, password=cluster["password"], patronictl=True)
 store.startAutoTick()
+ready.wait(60)
+
+def write(key, value, sync=True):
+    old = store.get(key) or {"created": time.time()}
+    kept = {name: old[name] for name in ("created", "lease", "seal") if name in old}
+    try:
+        if value is None:
+            store._delete(key, recursive=True, sync=True, timeout=2)
+        else:
+            store._set(key, {**kept, "value": value, "updated": time.time()}, sync=sync, timeout=2)
+        return True
+    except Exception as error:
+        print(repr(error), flush=True)
+
+while padding > 0:
+    padding -= 20 * all([write("/padding", "", sync=it == 19) for it in range(20)])
 end = time.time() + 600
 while time.time() < end:
     for key, value in values.items():
-        old = store.get(key) or {"created": time.time()}
-        kept = {name: old[name] for name in ("created", "lease", "seal") if name in old}
-        try:
-            if value is None:
-                store._delete(key, recursive=True, sync=True, timeout=2)
-            else:
-                store._set(key, {**kept, "value": value, "updated": time.time()}, sync=True, timeout=2)
+        if write(key, value):
             print("wrote", key, flush=True)
-        except Exception as error:
-            print(repr(error), flush=True)
     time.sleep(0.2)
 """
 
@@ -64,13 +72,14 @@ def harmful_member(s: Cluster) -> dict[str, Any]:
 
 
 @contextmanager
-def forging(s: Cluster, values: Mapping[str, Any]) -> Iterator[None]:
-    """Writes each of `values` five times a second. None deletes a key."""
+def forging(s: Cluster, values: Mapping[str, Any], padding: int = 0) -> Iterator[None]:
+    """Writes each of `values` five times a second. None deletes a key. `padding` is the number of other writes before that."""
     texts = {
         f"/service/{SCOPE}/{key}": it if it is None or isinstance(it, str) else json.dumps(it)
         for key, it in values.items()
     }
-    argv = [sys.executable, "-c", _CLIENT, s.witness.host.path(WITNESS_CONFIG).read_text(), json.dumps(texts)]
+    (cluster,) = json.loads(s.witness.host.path(WITNESS_CONFIG).read_text())["clusters"]
+    argv = [sys.executable, "-c", _CLIENT, *map(json.dumps, (cluster, texts, padding))]
     log = s.folder / f"forger-{len(list(s.folder.glob('forger-*')))}.log"
     program = Program("the forger", lambda: argv, log, s.witness.machine, s.step)
     program.start()

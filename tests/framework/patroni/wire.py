@@ -22,6 +22,7 @@ from .node import POSTGRES_PORT, REST_PORT
 _ETH_P_ALL, _SO_RCVBUFFORCE = 3, 33
 _SSL_REQUEST = struct.pack("!II", 8, 80877103)
 _CLEARTEXT_PASSWORD_REQUEST = b"R" + struct.pack("!II", 8, 3)
+_SCRAM_REQUEST = b"R" + struct.pack("!II", 23, 10) + b"SCRAM-SHA-256\0\0"
 
 
 def secrets_of(s: Cluster) -> set[str]:
@@ -81,7 +82,8 @@ class MockServer:
     """Listens on the ports of Patroni and PostgreSQL, asks for passwords, and records what it receives. It offers TLS with
     `identity`, or else declines it."""
 
-    def __init__(self, machine: Machine, identity: Identity | None) -> None:
+    def __init__(self, machine: Machine, identity: Identity | None, asks_for_scram: bool = False) -> None:
+        self._request = _SCRAM_REQUEST if asks_for_scram else _CLEARTEXT_PASSWORD_REQUEST
         self._tls = None
         if identity:
             self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -111,7 +113,7 @@ class MockServer:
                 connection = self._tls.wrap_socket(connection, server_side=True)
             self.received += connection.recv(65536)
             if port == POSTGRES_PORT:
-                connection.sendall(_CLEARTEXT_PASSWORD_REQUEST)
+                connection.sendall(self._request)
                 self.received += connection.recv(65536)
         connection.close()
         self.connections[address, port] += 1

@@ -21,7 +21,7 @@ impl Etcd3Service {
         };
         for _ in 0..RENEWALS_MAX {
             let command = self.view(|view| {
-                let mark = self.interventions.collect_mark(view.store, path).encode();
+                let mark = self.interventions.collect_mark(&view, path).encode();
                 let (old, read) = (
                     view.store.record(&put.key),
                     (view.applied, &*Key::Leader.at(path)),
