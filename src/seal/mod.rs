@@ -144,6 +144,17 @@ impl Seal {
         content.seal(self.secrets.as_ref().map_or(&[], |it| &it.secrets))
     }
 
+    /// Returns the seal with which this server reports the URL of its `etcd3` port to its peers.
+    pub fn of_url(&self, url: &str) -> Option<String> {
+        Some(url_content(url).seal(&self.secrets.as_ref()?.secrets))
+    }
+
+    /// Returns `true` if Patroni may be sent to a URL that a peer has reported. Patroni logs in there.
+    pub fn accepts_url(&self, url: &str, seal: Option<&str>) -> bool {
+        let mut secrets = self.secrets.iter().flat_map(|it| &it.secrets);
+        !self.is_enforced || secrets.any(|it| url_content(url).is_sealed_by(it, seal))
+    }
+
     /// Returns the keys of `config` that exist, as far as this server has verified.
     pub fn configs(&self) -> impl Iterator<Item = &str> {
         let existing = self.retained.iter().filter(|(_, it)| it.value.is_some());
@@ -157,7 +168,9 @@ impl Seal {
     pub fn verify<'a>(&self, key: &'a str, record: Record<'a>) -> Result<Content<'a>, Defect> {
         let content = Content::claimed(key, record).ok_or(Defect::Unsealed)?;
         let mut secrets = self.secrets.iter().flat_map(|it| &it.secrets);
-        if !secrets.any(|it| content.is_sealed_by(it, record)) && !planted(Bug::SealNotVerified) {
+        if !secrets.any(|it| content.is_sealed_by(it, record.text(Field::Seal)))
+            && !planted(Bug::SealNotVerified)
+        {
             return Err(Defect::Invalid);
         }
         let is_newer = |it: &RetainedConfig| {
@@ -271,7 +284,8 @@ impl Seal {
             let is_lasting = needs_seal(key, key) && !record.expires();
             let content = is_lasting.then(|| self.verify(key, record).ok())??;
             let mut secrets = secrets.secrets.iter();
-            (!secrets.all(|it| content.is_sealed_by(it, record))).then_some(content)
+            (!secrets.all(|it| content.is_sealed_by(it, record.text(Field::Seal))))
+                .then_some(content)
         };
         let rewrite = store.records().find_map(lacks_tag);
         if let Some(content) = rewrite.or_else(|| self.restoration(store)) {
@@ -303,6 +317,15 @@ impl Seal {
     /// Carries out [`SealStep::Enforce`].
     pub const fn enforce(&mut self) {
         self.is_enforced = true;
+    }
+}
+
+/// No client's write gets a seal under this key.
+const fn url_content(url: &str) -> Content<'_> {
+    Content {
+        key: "url",
+        value: Some(url),
+        serial: 0,
     }
 }
 

@@ -35,9 +35,9 @@ impl<'a> Content<'a> {
         tags.fold(self.serial.to_string(), |text, tag| text + " " + &tag)
     }
 
-    /// Returns `true` if the seal of `record` has a tag that `secret` has made for this content.
-    pub(super) fn is_sealed_by(self, secret: &Secret, record: Record<'_>) -> bool {
-        let words = record.text(Field::Seal).unwrap_or_default().split(' ');
+    /// Returns `true` if `seal` has a tag that `secret` has made for this content.
+    pub(super) fn is_sealed_by(self, secret: &Secret, seal: Option<&str>) -> bool {
+        let words = seal.unwrap_or_default().split(' ');
         let tags = words.skip(1).take(SEAL_SECRETS_MAX);
         let mut tags = tags.filter_map(|it| BASE64_STANDARD_NO_PAD.decode(it).ok());
         let mac = self.mac(secret);

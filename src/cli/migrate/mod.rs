@@ -52,11 +52,11 @@ const FAILSAFE_MODE: &str = "Advice: with etcd3, Patroni demotes the primary whe
      every other Patroni. To enable it, run once for the cluster:";
 
 /// A migrated cluster lacks the protections that `new-cluster` sets up.
-const PROTECTIONS: &str = "\nTo finish, add the login and the commit guard, unless the cluster has them.\n\
+const PROTECTIONS: &str = "\nAdd the seal, without which the witness can run commands on the servers:\n\n      \
+     pg-witness help adding-the-seal\n\n\
+     To finish, add the login and the commit guard, unless the cluster has them.\n\
      Without them, a failover can lose commits despite synchronous_mode. See:\n\n      \
-     pg-witness help adding-the-login-and-the-commit-guard\n\n\
-     Then add the seal, without which the witness can run commands on the servers:\n\n      \
-     pg-witness help adding-the-seal\n";
+     pg-witness help adding-the-login-and-the-commit-guard\n";
 
 /// What was found on this server and in its group.
 struct Findings {

@@ -9,10 +9,8 @@ use pysyncobj::utility::ClientUrl;
 use crate::failover::Etcd3Clients;
 use crate::kv::{RecentChanges, Store};
 use crate::member::Member;
-use crate::patroni::host_and_port;
 use crate::raft::holders::LastHolders;
 use crate::seal::Seal;
-use crate::util::text::authority;
 
 /// A consistent, read-only view of the key-value store.
 #[derive(Clone, Copy)]
@@ -90,10 +88,11 @@ impl Member {
         etcd3.is_shared(&self.me).then(|| ClientUrl {
             url: etcd3.url.clone(),
             login: etcd3.login_digest(self.config.password.as_ref()),
+            seal: self.seal().of_url(&etcd3.url),
         })
     }
 
-    /// Returns the client URLs of the other members that accept the same credentials and protocol,
+    /// Returns the client URLs of the other members that accept the same credentials and protocol, and have the seal (S35),
     /// including members that are currently down. A replaced member names none, because Patroni must
     /// not follow the new group before a reset.
     ///
@@ -106,25 +105,13 @@ impl Member {
         let others = self.others();
         let told = others.iter().map(|peer| self.peers.last_status(peer));
         let stores = told.clone().filter_map(|last| last?.etcd3.as_deref());
-        let compatible = stores.filter(|it| own.is_compatible(it));
-        let (urls, unverified): (Vec<_>, Vec<_>) =
-            (compatible.map(|it| it.url.clone())).partition(|it| self.may_list(it));
-        let is_incomplete = !unverified.is_empty() || told.clone().any(|last| last.is_none());
-        let is_apart = self.known_leader().is_none() && is_incomplete;
+        let urls: Vec<_> = stores
+            .filter(|it| own.is_compatible(it))
+            .filter(|it| self.seal().accepts_url(&it.url, it.seal.as_deref()))
+            .map(|it| it.url.clone())
+            .collect();
+        let is_apart = self.known_leader().is_none() && told.clone().any(|last| last.is_none());
         (!is_apart || !urls.is_empty()).then_some(urls)
-    }
-
-    /// Returns `true` if Patroni may send its password to a URL that a peer has reported. With the seal, the URL must
-    /// name the host of a sealed member key (S35).
-    fn may_list(&self, url: &str) -> bool {
-        let port = url.rsplit_once(':').and_then(|it| it.1.parse().ok());
-        let address = url.split_once("://").map(|it| it.1.to_owned());
-        let servers = self.postgres_servers();
-        let mut hosts = servers
-            .iter()
-            .filter_map(|it| host_and_port(it.conn_url.as_ref()?).0);
-        !self.seal().is_enforced()
-            || hosts.any(|host| port.is_some_and(|port| Some(authority(&host, port)) == address))
     }
 
     /// Returns `true` if an etcd client has a watch open, as a running Patroni does.

@@ -10,7 +10,6 @@ import subprocess
 import pytest
 from contract import built, releases
 from framework import paths
-from framework.ports import free_port
 from framework.process import await_that
 from framework.served import command
 
@@ -143,12 +142,8 @@ def test_configuration_that_a_client_has_removed_stays_removed(group):
     assert not pg1.note("hidden-key") and not pg2.note("hidden-key")
 
 
-def test_member_list_names_only_hosts_with_a_sealed_member_key(group):
+def test_member_list_names_only_the_ports_of_servers(group):
     pg1, pg2, forger = group
-    forger.settings["etcd3"]["listen"] = f"127.0.0.9:{free_port()}"
-    forger.restart()
-    await_that(forger.keys, 30, forger.log.read_text)
-    forger.put("members/other", MEMBER.replace("127.0.0.1", "127.0.0.9"))
 
     def listed(host):
         members = host.ask("cluster/member/list", {}).get("members", [])
@@ -156,12 +151,13 @@ def test_member_list_names_only_hosts_with_a_sealed_member_key(group):
 
     ports = [it.settings["etcd3"]["listen"] for it in group]
     await_that(lambda: listed(forger) == set(ports) and listed(pg1) == set(ports[:2]), 30, lambda: f"{listed(pg1)}")
-    await_all([pg1], lambda it: "members/other" in it.note("hidden-key"))
-    assert listed(pg1) == listed(pg2) == set(ports[:2])
+    await_that(lambda: listed(pg2) == set(ports[:2]), 30, lambda: f"{listed(pg2)}")
 
 
-def test_unusable_secret_is_refused(group):
+def test_secret_is_in_no_report_and_an_unusable_one_is_refused(group):
     secret = group[0].file.with_name("main.seal")
+    report = command("diagnose", "--config", group[0].file)[1]
+    assert "etcd3" in report and "s" * 32 not in report + group[0].log.read_text()
     secret.write_text("short\n")
     code, output = command("check-config", group[0].file)
     assert code != 0 and f"{secret}" in output and "copy the other server's file" in output and "short" not in output

@@ -167,7 +167,7 @@ def test_replica_with_patroni_takes_turns_or_follows_later(s):
     primary, standby, replica = s.primary(), s.standby(), Replica(s)
     replica.start_with_patroni()
     # The manual copies no file of pg-witness to this host.
-    shell(replica.node, "rm /etc/pg-witness/cluster.crt")
+    shell(replica.node, "rm /etc/pg-witness/cluster.crt /etc/pg-witness/*.seal")
     s.begin()
     shell(primary, CREATE)
     for node in (standby, replica.node):

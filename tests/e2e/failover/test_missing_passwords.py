@@ -32,7 +32,7 @@ def drop_passwords(s):
             s.edit(member, remove_passwords)
     for node in s.nodes.values():
         if node.store:
-            node.edit(etcd3={"hosts": node.settings()["etcd3"]["hosts"]})
+            node.edit(etcd3=without_login(node.settings()["etcd3"]))
         else:
             node.edit(raft={key: value for key, value in node.settings()["raft"].items() if key != "password"})
         node.host.shell(f"chown root:root {PATRONI_CONFIG} && chmod 644 {PATRONI_CONFIG}")
@@ -42,7 +42,11 @@ def remove_passwords(config):
     (cluster,) = config["clusters"]
     del cluster["password"]
     if "etcd3" in cluster:
-        cluster["etcd3"] = {"listen": cluster["etcd3"]["listen"]}
+        cluster["etcd3"] = without_login(cluster["etcd3"])
+
+
+def without_login(section):
+    return {key: value for key, value in section.items() if key not in ("user", "username", "password")}
 
 
 def await_alarms(s, *expected):

@@ -72,7 +72,7 @@ def lead_from_the_witness(s):
 
 
 @scenario(**README, tier="default", raft_leader="primary")
-@scenario(**LIGHT, addons=(WithTls,), raft_leader="standby")
+@scenario(**LIGHT, addons=(WithTls,))
 @scenario(**LIGHT, patroni=OLDEST, raft_leader="standby")
 def test_forger_runs_no_command_and_receives_no_password(s):
     primary, standby, mock, member = s.primary(), s.standby(), mock_on_the_witness(s), harmful_member(s)

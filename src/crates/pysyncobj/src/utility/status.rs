@@ -49,6 +49,8 @@ pub struct ClientUrl {
     pub url: String,
     /// Equal among those that accept the same user and password.
     pub login: u16,
+    /// Shows that a server has reported `url`, if that server has the secret of the seal.
+    pub seal: Option<String>,
 }
 
 impl ClientUrl {
@@ -64,9 +66,13 @@ impl ClientUrl {
             .strip_prefix("http://")
             .or(url.strip_prefix("https://"))?;
         let login = status.get("etcd3_login")?.as_int()?.try_into().ok()?;
+        let seal = status.get("etcd3_seal").and_then(Value::as_str);
         is_authority(place).then(|| Self {
             url: url.to_owned(),
             login,
+            seal: seal
+                .filter(|it| it.len() <= SEAL_BYTES_MAX)
+                .map(String::from),
         })
     }
 }
@@ -76,6 +82,9 @@ pub fn is_authority(text: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || ".:-_[]".contains(c);
     (1..=PLACE_BYTES_MAX).contains(&text.len()) && text.chars().all(is_plain)
 }
+
+/// The longest seal that is kept.
+const SEAL_BYTES_MAX: usize = 512;
 
 /// The longest name of a host, and a port.
 const PLACE_BYTES_MAX: usize = 253 + 6;
@@ -423,10 +432,14 @@ impl StatusReply {
             w.str("disk_fault");
             w.str(fault);
         }
-        if let Some(ClientUrl { url, login }) = &self.etcd3 {
+        if let Some(ClientUrl { url, login, seal }) = &self.etcd3 {
             w.str("etcd3_url");
             w.str(url);
             entry(w, "etcd3_login", u64::from(*login));
+            if let Some(seal) = seal {
+                w.str("etcd3_seal");
+                w.str(seal);
+            }
         }
         let MissingPasswords { raft, etcd3 } = self.missing_passwords;
         for (key, is_missing) in [("lacks_raft_password", raft), ("lacks_etcd3_login", etcd3)] {
