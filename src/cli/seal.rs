@@ -24,6 +24,8 @@ use crate::kv::Store;
 use crate::patroni::Key;
 use crate::reactor::{Instant, block_on};
 use crate::seal::{Seal, is_config, needs_seal};
+use crate::transport::utility_client::ask_status;
+use crate::util::limits::STATUS_TIME_MAX;
 use crate::util::secret::Secret;
 use crate::{disk, driver};
 
@@ -125,7 +127,7 @@ impl SealingServer {
             all.secrets.push(new.clone());
         }
         self.install(&all)?;
-        self.await_member_key(&SealSecrets::new(vec![new]))
+        self.await_reload(&SealSecrets::new(vec![new]))
     }
 
     /// Drops all secrets but that of this private key, once it has sealed every value that they have.
@@ -177,7 +179,7 @@ impl SealingServer {
         if !self.is_running() {
             return Ok(report + "Start pg-witness, and run this command again.\n");
         }
-        self.await_member_key(&secrets)?;
+        self.await_reload(&secrets)?;
         self.seal_config(&secrets)?;
         // The service begins by itself. The wait only makes the report true, and can end without that.
         let (seal, mut is_enforced) = (Seal::new(Some(secrets), None), false);
@@ -273,13 +275,25 @@ impl SealingServer {
         block_on(dcs::read(&group, own)).map(|(_, store)| store)
     }
 
-    /// Waits until one of `secrets` has sealed this server's member key, unless its Patroni has none.
-    fn await_member_key(&self, secrets: &SealSecrets) -> Result<(), String> {
+    /// Waits until the service uses one of `secrets`. Its Patroni's member key shows that, unless the port is shared,
+    /// in which case that Patroni can have moved to the other server's port.
+    fn await_reload(&self, secrets: &SealSecrets) -> Result<(), String> {
         let patroni = Document::read(self.patroni_file()).map_err(|why| {
             format!("{why}; name Patroni's file with patroni_config in pg-witness's configuration")
         })?;
         let seal = Seal::new(Some(secrets.clone()), None);
         retry(|| {
+            let status = block_on(ask_status(
+                &self.cluster.self_addr,
+                &self.raft_keys,
+                STATUS_TIME_MAX,
+            ));
+            if let Some(port) = status.map_err(|_| self.not_reloaded())?.etcd3 {
+                return seal
+                    .verifies_url(&port)
+                    .then_some(())
+                    .ok_or(self.not_reloaded());
+            }
             let store = self.store()?;
             let is_own =
                 |key| Key::member(key).is_some_and(|it| Some(it.1) == patroni.text("name"));

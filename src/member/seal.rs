@@ -115,7 +115,7 @@ impl Member {
         }
     }
 
-    /// Returns `true` if every member that is not a witness has a member key. A forger can only delay the
+    /// Returns `true` if every member that is not a witness has a member key, and seals. A forger can only delay the
     /// enforcement with this, or hasten it.
     pub(crate) fn has_all_servers(&self) -> bool {
         let local = self.local.borrow();
@@ -124,7 +124,11 @@ impl Member {
             BTreeSet::from_iter(local.log.members().iter().chain(&self.config.partner_addrs));
         let servers = members.into_iter().filter(|it| !self.peers.is_witness(it));
         let hosts = Vec::from_iter(servers.map(|it| it.host()));
+        // Both Patronis can use one shared port, so their keys do not show that the other port seals.
+        let statuses = local.others().filter_map(|it| self.peers.last_status(it));
+        let mut shared_ports = statuses.filter_map(|it| it.etcd3.as_deref());
         has_servers(&local.store, hosts.len(), &hosts)
+            && shared_ports.all(|it| self.seal().verifies_url(it))
     }
 
     /// Returns the note about the seal of a member that serves Patroni, unless all is well.

@@ -19,6 +19,7 @@
 use std::collections::BTreeMap;
 
 use pysyncobj::Value;
+use pysyncobj::utility::ClientUrl;
 use serde::{Deserialize, Serialize};
 
 pub use self::tags::Content;
@@ -149,10 +150,10 @@ impl Seal {
         Some(url_content(url).seal(&self.secrets.as_ref()?.secrets))
     }
 
-    /// Returns `true` if Patroni may be sent to a URL that a peer has reported. Patroni logs in there.
-    pub fn accepts_url(&self, url: &str, seal: Option<&str>) -> bool {
+    /// Returns `true` if a member with one of this server's secrets has reported that URL.
+    pub fn verifies_url(&self, port: &ClientUrl) -> bool {
         let mut secrets = self.secrets.iter().flat_map(|it| &it.secrets);
-        !self.is_enforced || secrets.any(|it| url_content(url).is_sealed_by(it, seal))
+        secrets.any(|it| url_content(&port.url).is_sealed_by(it, port.seal.as_deref()))
     }
 
     /// Returns the keys of `config` that exist, as far as this server has verified.

@@ -107,7 +107,7 @@ impl Member {
         let stores = told.clone().filter_map(|last| last?.etcd3.as_deref());
         let urls: Vec<_> = stores
             .filter(|it| own.is_compatible(it))
-            .filter(|it| self.seal().accepts_url(&it.url, it.seal.as_deref()))
+            .filter(|it| !self.seal().is_enforced() || self.seal().verifies_url(it))
             .map(|it| it.url.clone())
             .collect();
         let is_apart = self.known_leader().is_none() && told.clone().any(|last| last.is_none());

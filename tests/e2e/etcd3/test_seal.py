@@ -156,8 +156,9 @@ def test_member_list_names_only_the_ports_of_servers(group):
 
 def test_secret_is_in_no_report_and_an_unusable_one_is_refused(group):
     secret = group[0].file.with_name("main.seal")
-    report = command("diagnose", "--config", group[0].file)[1]
-    assert "etcd3" in report and "s" * 32 not in report + group[0].log.read_text()
+    report = secret.with_name("report")
+    assert command("diagnose", report, "--config", group[0].file)[0] == 0
+    assert "etcd3" in report.read_text() and "s" * 32 not in report.read_text() + group[0].log.read_text()
     secret.write_text("short\n")
     code, output = command("check-config", group[0].file)
     assert code != 0 and f"{secret}" in output and "copy the other server's file" in output and "short" not in output
