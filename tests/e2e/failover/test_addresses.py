@@ -31,7 +31,7 @@ def reboot_switch(s):
         assert listening(node) == {"127.0.0.1", node.machine.address}
 
 
-@scenario(**README, tier="default")
+@scenario(**README)
 def test_writes_resume_after_the_switch_reboots(s):
     reboot_switch(s)
     for node in s.nodes.values():

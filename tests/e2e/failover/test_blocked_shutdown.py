@@ -8,8 +8,7 @@ from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster
 
 
-@scenario(**LIGHT, is_older=False, tier="default")
-@scenario(**LIGHT, is_older=True)
+@scenario(**LIGHT, is_older=[False, True])
 def test_partitioned_primary_with_a_temporary_table_rejoins(s, is_older):
     old = s.primary()
 

@@ -88,7 +88,7 @@ def move(s, node, dcs):
     node.patroni.start()
 
 
-@scenario(**EXISTING, tier="default")
+@scenario(**EXISTING)
 def test_migrated_and_back(s):
     # As `pg-witness migrate` says, while the applications write.
     for options in ([], ["--back"], []):

@@ -66,7 +66,7 @@ def _restart(node: Node, end: str) -> None:
     (node if end == "power cut" else node.patroni).start()
 
 
-@scenario(fast_failover=True, fault="pause", end="stop", mode="on", tier="default")
+@scenario(fast_failover=True, fault="pause", end="stop", mode="on")
 @scenario(fault=FAULTS, end=ENDS, mode="on", fast_failover=rotate(False, True))
 @scenario(fault=rotate(*FAULTS), end="kill", mode="quorum")
 @scenario(fault=FAULTS, end="stop", mode="on", patroni=rotate(*RELEASES[:-1]))

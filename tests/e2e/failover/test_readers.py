@@ -111,8 +111,7 @@ def fail_over(s, limit_s=LIMIT_S):
     return old, new
 
 
-@scenario(**README, parameters=NO_LIMIT, kind_of_conflict="snapshot", tier="default")
-@scenario(**README, parameters=NO_LIMIT, kind_of_conflict=["lock", "cursor"])
+@scenario(**README, parameters=NO_LIMIT, kind_of_conflict=["snapshot", "lock", "cursor"])
 def test_switchover_ends_only_the_sessions_in_a_transaction(s, kind_of_conflict):
     create_stock(s)
     idle = connect(s, s.standby())
