@@ -40,12 +40,15 @@ CATCH_UP = {
     "src/probe/privileges.sql": 0o644,
 }
 
-#: The other scripts in that directory, which also need functions.sh.
-SCRIPTS = {"src/cli/maintain/update-packages.sh": 0o755, "src/cli/new_cluster/script/sizing.sh": 0o644}
+#: The other scripts in that directory.
+SCRIPTS = {"src/cli/maintain/update-packages.sh": 0o755, "src/cli/new_cluster/script/sizing.sh": 0o644,
+           "image/systemd/backup.sh": 0o755}
 
 #: The files of image/systemd, each with its directory below lib/systemd.
 SYSTEMD = {
     "pg-witness.service": "system",
+    "pg-witness-backup.service": "system",
+    "pg-witness-backup.timer": "system",
     "pg-witness-maintain.service": "system",
     "pg-witness-maintain.timer": "system",
     "50-pg-witness.preset": "system-preset",

@@ -87,6 +87,8 @@ fi
 %config(noreplace) /etc/pg-witness/environment
 /usr/bin/pg-witness
 /usr/lib/systemd/system/pg-witness.service
+/usr/lib/systemd/system/pg-witness-backup.service
+/usr/lib/systemd/system/pg-witness-backup.timer
 /usr/lib/systemd/system/pg-witness-maintain.service
 /usr/lib/systemd/system/pg-witness-maintain.timer
 /usr/lib/systemd/system-preset/50-pg-witness.preset

@@ -23,13 +23,14 @@ use super::query::args::{AliveArgs, FormattedArgs, ListArgs, StatusArgs, Target,
 use super::raft::RaftArgs;
 use super::recover::RecoverArgs;
 use super::seal::SealArgs;
+use super::task::args::ClusterArgs;
 use super::update::UpdateArgs;
 use crate::config::ConfigSource;
 use crate::util::logging::LogFormat;
 
 /// The first command of each group in the overview, and the group's heading.
 pub(super) const GROUPS: [(&str, &str); 5] = [
-    ("new-cluster", "to begin"),
+    ("cluster", "to begin"),
     ("history", "to inspect a cluster"),
     ("maintain", "to change a cluster"),
     ("recover", "to repair a cluster"),
@@ -48,6 +49,15 @@ fn paragraphs(texts: &[&str]) -> String {
 /// A parsed command line.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
+    /// Install, back up, repair or upgrade a whole cluster over ssh.
+    #[command(after_help = paragraphs(&[
+        "    pg-witness cluster install orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9\n    \
+         pg-witness cluster upgrade 18 --server 10.0.1.1",
+        "Each task shows its plan, asks once, checks the hosts, and then performs its steps. After an interruption, the \
+         same command continues it. The exit status is 3 if the task has stopped for something that you must do. See \
+         pg-witness help tasks.",
+    ]))]
+    Cluster(ClusterArgs),
     /// Write the files of two servers and their witness.
     #[command(after_help = paragraphs(&[
         "    pg-witness new-cluster orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9",
@@ -323,6 +333,7 @@ pub(super) enum Command {
          resize       write that file in any case\n    \
          disk         warn if the cluster's limits for WAL do not fit this disk\n    \
          rewind-slot  on the primary, replace the rewind slot by wal_keep_size\n    \
+         passwords    on the primary, give the roles the passwords in the files\n    \
          etcd3-key    create the key pair of the etcd3 port\n    \
          etcd3-tls    also name it in both configurations, and reload pg-witness",
     ]))]

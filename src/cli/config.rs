@@ -41,6 +41,13 @@ enum Action {
         #[arg(required = true, value_name = "KEY[=VALUE]")]
         pairs: Vec<String>,
     },
+    /// Set keys to the values that they have in another file.
+    Copy {
+        source: PathBuf,
+        file: PathBuf,
+        #[arg(required = true, value_name = "KEY")]
+        keys: Vec<String>,
+    },
     /// Add items at the start of a list, unless it has them. In pg_hba, a record for all roles follows the one that rejects the cluster's roles.
     Add {
         file: PathBuf,
@@ -82,6 +89,15 @@ pub(super) fn main(args: &ConfigArgs) -> Result<(), Failure> {
                 let mut secrets = secrets.iter();
                 Ok(secrets
                     .try_for_each(|(key, secret)| document.set_secret(key, secret.as_str()))?)
+            })
+        }
+        Action::Copy { source, file, keys } => {
+            let values = Document::read(source)?;
+            edit(file, |document| {
+                keys.iter().try_for_each(|key| {
+                    let missing = || format!("{} has no key {key}", source.display());
+                    Ok(document.set_secret(key, values.get(key).ok_or_else(missing)?.clone())?)
+                })
             })
         }
         Action::Add { file, pairs } => {

@@ -45,6 +45,7 @@ mod recover;
 mod reset;
 mod seal;
 mod server_env;
+mod task;
 mod update;
 mod upload;
 mod watch_shutdown;
@@ -96,6 +97,7 @@ fn carry_out(command: Command, env: &Env) -> Result<ExitCode, Failure> {
         }
         Command::Migrate(args) => return migrate::main(&args, env),
         Command::Maintain(args) => return maintain::main(&args, env),
+        Command::Cluster(args) => return task::main(&args, env),
         Command::CheckHold(patroni) => return check_hold::main(&patroni.file),
         Command::Run { config, log_format } => serve(ConfigSource {
             log_format,

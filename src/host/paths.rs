@@ -18,5 +18,8 @@ pub const GUARD_SESSION_FILE: &str = "/etc/patroni/commit-guard.conf";
 /// The settings for this host's memory. A rewind or a new copy would replace a file in the data directory.
 pub const MEMORY_FILE: &str = "/etc/patroni/memory.conf";
 
+/// The parent of a directory for each cluster with an unfinished task of `pg-witness cluster`.
+pub const TASKS_DIRECTORY: &str = "/var/lib/pg-witness-task";
+
 /// Patroni's copy of the certificate in [`LOOPBACK_KEY_PAIR`](crate::config::LOOPBACK_KEY_PAIR).
 pub const LOOPBACK_CERTIFICATE: &str = "/etc/patroni/loopback.crt";

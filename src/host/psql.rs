@@ -43,12 +43,11 @@ pub fn command(patroni: &PatroniAccess) -> Result<Command, String> {
     Ok(psql)
 }
 
-/// Runs `statement` in a new session, and returns its fields, each followed by a zero byte. Root uses the
+/// Runs `statements` in a new session, and returns their fields, each followed by a zero byte. Root uses the
 /// server's account, which peer authentication requires.
-pub fn query(patroni: &PatroniAccess, statement: &str) -> Result<String, String> {
+pub fn query(patroni: &PatroniAccess, statements: &str) -> Result<String, String> {
     let mut psql = command(patroni)?;
-    psql.args(["-At0z", "-v", "ON_ERROR_STOP=1", "-c", SETTINGS])
-        .args(["-c", "SET statement_timeout = '30s'", "-c", statement])
+    psql.args(["-At0z", "-v", "ON_ERROR_STOP=1"])
         .env("PGCONNECT_TIMEOUT", "10")
         .current_dir("/");
     if rustix::process::geteuid().is_root()
@@ -56,7 +55,9 @@ pub fn query(patroni: &PatroniAccess, statement: &str) -> Result<String, String>
     {
         psql.uid(account.uid()).gid(account.gid());
     }
-    output(&mut psql, "").map_err(|why| format!("psql has failed: {why}"))
+    // Other accounts could see an argument.
+    let script = format!("{SETTINGS}SET statement_timeout = '30s';\n{statements}");
+    output(&mut psql, &script).map_err(|why| format!("psql has failed: {why}"))
 }
 
 /// One psql process, which runs queries on request.

@@ -33,6 +33,7 @@ FORMS = [
     "end-readers missing.yml", "install-commit-guard missing.yml", "maintain -c missing.yml",
     "wrap-postgres missing.yml", "cluster-key create", "seal -c missing.json", "seal --accept-unsealed -c missing.json main", "check-hold missing.yml",
     "config get missing.yml a --if-exists", "config replace missing.yml a=b --in a", "prepare missing.yml",
+    "cluster upgrade 18 --print", "cluster abandon --print", "config copy missing.yml missing.yml a",
     "create-roles a b --patroni missing.yml",
     "archive-wal missing --pgbackrest-stanza orders --lock-dir missing --patroni missing.yml",
 ]

@@ -194,6 +194,7 @@ impl Maintenance<'_> {
     /// the outer one a refusal.
     fn take_turn(&mut self) -> Result<Result<Turn, String>, String> {
         let turn = self.wait(self.args.wait, |this, clusters| {
+            host::require_no_task()?;
             this.host.check()?;
             if let Some(cluster) = clusters.iter().find(|it| !this.locks.is_configured(it)) {
                 return Ok(Err(host::unknown_cluster(&cluster.name)));
@@ -223,6 +224,8 @@ impl Maintenance<'_> {
     /// Only a status that is read under the locks is valid, because another host may just have left.
     fn lock_and_check(&mut self, clusters: &[ClusterReport]) -> Result<Turn, String> {
         self.locks.acquire(clusters)?;
+        // A task looks for the lock after it has begun, so one of the two sees the other.
+        host::require_no_task()?;
         let clusters = self.clusters()?;
         if self.locks.lacks_any(&clusters) {
             return Err("A cluster has just regained its quorum.".into());

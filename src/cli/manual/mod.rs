@@ -50,6 +50,7 @@ const OPERATE: &[ManualPage] = pages![
     "monitoring",
     "notifications",
     "everyday-changes",
+    "tasks",
     "maintenance",
     "read-replicas",
     "backups",

@@ -13,7 +13,7 @@ const MALFORMED: &str = "write an IP address or a host name without a port, such
 const UNREACHABLE: &str = "write the address at which the two other hosts reach this one";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum HostAddress {
+pub(in crate::cli) enum HostAddress {
     Ip(IpAddr),
     /// A lowercase DNS name, which must have an IPv4 address.
     Name(String),
@@ -59,7 +59,7 @@ impl HostAddress {
     }
 
     /// Returns the address field of a `pg_hba.conf` record that matches only this host.
-    pub(super) fn hba_field(&self) -> String {
+    pub(in crate::cli) fn hba_field(&self) -> String {
         match self {
             Self::Ip(IpAddr::V4(ip)) => format!("{ip}/32"),
             Self::Ip(IpAddr::V6(ip)) => format!("{ip}/128"),

@@ -176,14 +176,14 @@ pub(in crate::cli) const OS_NAMES: [&str; 7] = [
     "rhel-10",
 ];
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub(in crate::cli) struct NewClusterArgs {
     /// The name of the cluster.
     #[arg(value_name = "CLUSTER", value_parser = name)]
     name: String,
     /// The first server.
     #[arg(value_name = "PG1=HOST", value_parser = host)]
-    first: NewHost,
+    pub first: NewHost,
     /// The second server.
     #[arg(value_name = "PG2=HOST", value_parser = host)]
     second: NewHost,
@@ -294,7 +294,7 @@ fn refused(word: &str, why: &str) -> UsageError {
     UsageError::new(format!("\"{}\": {why}", shown(word)))
 }
 
-pub(super) fn name(word: &str) -> Result<String, UsageError> {
+pub(in crate::cli) fn name(word: &str) -> Result<String, UsageError> {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_name = word.starts_with(is_plain)
         && word.chars().all(|c| is_plain(c) || c == '-' || c == '_')

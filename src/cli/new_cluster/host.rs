@@ -3,15 +3,15 @@
 use super::address::HostAddress;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct NewHost {
+pub(in crate::cli) struct NewHost {
     /// Patroni's `name`, and the name of the host's subdirectory.
-    pub(super) name: String,
-    pub(super) address: HostAddress,
-    pub(super) raft_port: u16,
+    pub(in crate::cli) name: String,
+    pub(in crate::cli) address: HostAddress,
+    pub(in crate::cli) raft_port: u16,
 }
 
 impl NewHost {
-    pub(super) fn raft_address(&self) -> String {
+    pub(in crate::cli) fn raft_address(&self) -> String {
         format!("{}:{}", self.address, self.raft_port)
     }
 }

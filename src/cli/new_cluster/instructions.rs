@@ -64,19 +64,27 @@ pub(super) fn text(cluster: &NewCluster) -> String {
         postgresql,
         ..
     } = cluster;
-    let mut text = roles(cluster);
-    text += &format!(
-        "\nCreated the directory {name} for PostgreSQL {postgresql} on {os}. Its files contain passwords and a private key.\n"
-    );
-    text += &untested(cluster);
-    // The operator must know the changes to a database before running any step.
-    if let Some(server) = &cluster.existing {
-        text += &existing::report::text(cluster, server);
-    }
-    text + &steps(cluster) + &caveats(cluster)
+    format!(
+        "{}If these roles are wrong, delete the directory {name}, and repeat the command with the witness last.\n\n\
+         Created the directory {name} for PostgreSQL {postgresql} on {os}. Its files contain passwords and a private key.\n\
+         {}{}{}",
+        roles(cluster),
+        effects(cluster),
+        steps(cluster),
+        caveats(cluster)
+    )
 }
 
-fn roles(cluster: &NewCluster) -> String {
+/// Returns what the operator must know before any step, such as the changes to a database.
+pub(super) fn effects(cluster: &NewCluster) -> String {
+    let report = cluster
+        .existing
+        .iter()
+        .map(|it| existing::report::text(cluster, it));
+    untested(cluster) + &String::from_iter(report)
+}
+
+pub(super) fn roles(cluster: &NewCluster) -> String {
     let roles = cluster.hosts().map(|host| {
         let role = match cluster.existing {
             _ if !cluster.is_server(host) => "the witness, which stores no table data",
@@ -86,11 +94,7 @@ fn roles(cluster: &NewCluster) -> String {
         };
         format!("{} ({}) becomes {role}.\n", host.name, host.address)
     });
-    format!(
-        "{}If these roles are wrong, delete the directory {}, and repeat the command with the witness last.\n",
-        roles.concat(),
-        cluster.name
-    )
+    roles.concat()
 }
 
 /// Returns a notice unless the tests install this version of PostgreSQL on this system.
@@ -102,7 +106,7 @@ pub(super) fn untested(cluster: &NewCluster) -> String {
     only_if(!os.is_tested_with(postgresql), &notice).into()
 }
 
-fn caveats(cluster: &NewCluster) -> String {
+pub(super) fn caveats(cluster: &NewCluster) -> String {
     [
         if cluster.fast_failover {
             FAST_FAILOVER_PRICE
@@ -223,7 +227,7 @@ fn connections(cluster: &NewCluster) -> String {
     )
 }
 
-fn create_certificates(cluster: &NewCluster) -> Vec<String> {
+pub(super) fn create_certificates(cluster: &NewCluster) -> Vec<String> {
     let scope = &cluster.name;
     // Strict clients, such as those of Python 3.13, reject a CA without keyUsage.
     let mut commands = vec![format!(

@@ -1,5 +1,5 @@
 //! `pg-witness new-cluster`: writes the files and install scripts of two servers and their witness.
-//! `replace-host` does that for one host of a running cluster. This file, `roles`, `this_host`, `existing::inspect`,
+//! `replace-host` does that for one host of a running cluster. This file, `generated`, `roles`, `this_host`, `existing::inspect`,
 //! `haproxy::running` and `replacement::survey` do the I/O; the other submodules are pure.
 
 use std::fs::{self, DirBuilder};
@@ -20,14 +20,15 @@ use crate::appliance::remote::keys::{APPLIANCE_KEY_FILE, OPERATOR_KEY_FILE};
 use crate::config::Env;
 use crate::host::key_pair;
 
-mod address;
+pub(super) mod address;
 pub(super) mod admission;
 mod appliance_steps;
 pub mod args;
 mod existing;
 mod files;
+pub(super) mod generated;
 pub(super) mod haproxy;
-mod host;
+pub(super) mod host;
 mod instructions;
 mod os;
 mod patroni;
@@ -35,7 +36,7 @@ mod platform;
 mod ports;
 pub mod replacement;
 pub(super) mod roles;
-mod script;
+pub(super) mod script;
 mod secrets;
 mod text;
 mod this_host;

@@ -1,12 +1,14 @@
 //! The notes about the findings of the audit, whichever member has made them.
 
+use std::time::Duration;
+
 use crate::failover::checks::checksums;
 use crate::failover::{AuditFinding, Level, Note, Remedy, Scope, Topic};
 use crate::patroni::Name;
 use crate::util::format::quotation;
 
 /// The topics of the audit, each with its level and remedy.
-const TOPICS: [(Topic, Level, &str); 12] = [
+const TOPICS: [(Topic, Level, &str); 13] = [
     (
         Topic::ChecksumFailures,
         Level::Alarm,
@@ -28,6 +30,12 @@ const TOPICS: [(Topic, Level, &str); 12] = [
         Topic::ArchiveGap,
         Level::Alarm,
         "Take a backup on the primary. See pg-witness help backups",
+    ),
+    (
+        Topic::BackupsStopped,
+        Level::Alarm,
+        "On the primary, read journalctl -u pg-witness-backup, and correct the error. See pg-witness \
+         help monitoring-the-backups",
     ),
     (
         Topic::LogicalSlotAtRisk,
@@ -78,6 +86,12 @@ const TOPICS: [(Topic, Level, &str); 12] = [
 ];
 
 impl Scope {
+    /// Returns the age of the last backup, if this member audits the primary, and the package's job has ever succeeded.
+    pub fn backup_age(&self) -> Option<Duration> {
+        let audit = self.primary_member()?.probe.as_ref()?.audit.as_ref()?;
+        audit.backup_age_s.map(Duration::from_secs)
+    }
+
     /// Returns `true` if any member's audit has found checksum failures on the server.
     pub fn has_checksum_failures(&self, server: &Name) -> bool {
         let findings = self.audit_findings(Topic::ChecksumFailures);

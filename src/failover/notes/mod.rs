@@ -113,6 +113,8 @@ codes! {
         ArchivingStalled = "archiving-stalled",
         /// The WAL archive lacks a file that a restore of the latest backup needs.
         ArchiveGap = "archive-gap",
+        /// The nightly backup has once succeeded, but not in the last 36 hours.
+        BackupsStopped = "backups-stopped",
         /// For 30 minutes, the standby has had no usable copy of a logical slot.
         LogicalSlotAtRisk = "logical-slot-at-risk",
         /// A subscription or a consumer of logical replication does not wait for the standby.

@@ -368,6 +368,17 @@ fn gap_in_the_archive_is_taken_from_the_primary() {
 }
 
 #[test]
+fn backups_that_have_once_succeeded_raise_an_alarm_after_36_hours() {
+    let age = |hours: u64| move |it: &mut AuditReport| it.backup_age_s = Some(hours * 3600);
+    let mut audits = Audits::new();
+    assert_eq!(audits.audit(0, 0, |_| {}), "");
+    assert_eq!(audits.audit(1, 0, age(99)), "", "a standby can lag");
+    assert_eq!(audits.audit(0, 5, age(35)), "");
+    assert!(audits.audit(0, 10, age(36)).contains("No backup has"));
+    assert_eq!(audits.audit(0, 15, age(0)), "");
+}
+
+#[test]
 fn history_names_unguarded_logical_replication_even_if_it_is_accepted() {
     let mut audits = synchronous_cluster();
     let unguarded =

@@ -10,6 +10,7 @@ use crate::config::PatroniAccess;
 mod etcd3_tls;
 mod guard;
 mod kernel;
+mod passwords;
 mod rewind_slot;
 pub mod sizing;
 mod wrappers;
@@ -29,6 +30,7 @@ pub enum Step {
     Resize,
     Disk,
     RewindSlot,
+    Passwords,
     Etcd3Key,
     Etcd3Tls,
 }
@@ -79,6 +81,7 @@ impl Step {
             Self::Resize => sizing::size_memory(report),
             Self::Disk => sizing::check_disk(&patroni()?, report),
             Self::RewindSlot => rewind_slot::replace(&patroni()?, report),
+            Self::Passwords => passwords::set(file, &patroni()?, report),
             Self::Etcd3Key => etcd3_tls::create_key_pair(file, report).map(drop),
             Self::Etcd3Tls => etcd3_tls::enable(file, report),
         }

@@ -63,10 +63,10 @@ impl RemainingStep {
         );
         let advice = match self {
             Self::Password => {
-                "Change the Raft password: run password.sh on the standby, on the primary, and then on the witness. See pg-witness help changing-the-raft-password"
+                "Continue pg-witness cluster replace. After replace-host, run password.sh on the standby, on the primary, and then on the witness. See pg-witness help changing-the-raft-password"
             }
             Self::Restart => {
-                "Run password.sh on each host that still has the old Raft password. If this alarm remains a minute after the last one, restart pg-witness on one host at a time: run sh password.sh --restart"
+                "Continue pg-witness cluster replace. After replace-host, run password.sh on each host that still has the old Raft password. If this alarm remains a minute after the last one, restart pg-witness on one host at a time: run sh password.sh --restart"
             }
         };
         let note = Note::new(Level::Alarm, text).about(Topic::UnfinishedReplacement);

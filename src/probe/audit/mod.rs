@@ -25,6 +25,9 @@ pub use self::task::Auditor;
 /// reserve the prefix `pg_witness`.
 pub const ARCHIVE_GAP_SETTING: &str = "pg_witness_archive.gap";
 
+/// The role setting in which the package's backup job records its last success, in seconds since 1970.
+const BACKUP_TIME_SETTING: &str = "pg_witness_archive.backup_time";
+
 /// The result of one audit of one server. All texts are bounded and printable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditReport {
@@ -36,6 +39,8 @@ pub struct AuditReport {
     pub standby_archiver_fails: bool,
     /// The first file that a restore of the latest backup needs, and that the archive lacks.
     pub archive_gap: Option<Rc<str>>,
+    /// The seconds since the last backup by the package's job, if that has ever succeeded.
+    pub backup_age_s: Option<u64>,
     /// The server's message, if the session could not load a library.
     pub library_error: Option<Rc<str>>,
     /// Whether `pg_witness.commit_guard` is on, although new sessions may not load the commit guard.
@@ -68,6 +73,7 @@ impl AuditReport {
             unarchived_since: None,
             standby_archiver_fails: false,
             archive_gap: None,
+            backup_age_s: None,
             library_error: None,
             lacks_commit_guard: false,
             unguarded_replication: None,

@@ -5,7 +5,9 @@
 use std::rc::Rc;
 
 use super::archiver::ArchiverSample;
-use super::{ARCHIVE_GAP_SETTING, AsynchronousSetting, AuditedRole, Inventory};
+use super::{
+    ARCHIVE_GAP_SETTING, AsynchronousSetting, AuditedRole, BACKUP_TIME_SETTING, Inventory,
+};
 use crate::probe::ServerError;
 use crate::probe::conversation::statement::Row;
 
@@ -95,11 +97,25 @@ pub(super) const STANDBY_ARCHIVER_FAILS: &str = "SELECT pg_is_in_recovery() \
     AND current_setting('archive_mode') = 'always' \
     AND last_failed_time > greatest(last_archived_time, now() - interval '3 min') FROM pg_stat_get_archiver()";
 
-/// Returns the query for the file that `archive-wal` has recorded as missing. Only a superuser's setting counts.
+/// Returns the query for the file that `archive-wal` has recorded as missing.
 pub(super) fn archive_gap() -> String {
+    recorded(ARCHIVE_GAP_SETTING)
+}
+
+/// Returns the query for the seconds since the last backup, by the server's own clock.
+pub(super) fn backup_age() -> String {
+    format!(
+        "SELECT greatest(0, extract(epoch FROM now())::bigint - ended::bigint) \
+         FROM ({}) backup (ended) WHERE ended ~ '^[0-9]{{1,12}}$'",
+        recorded(BACKUP_TIME_SETTING)
+    )
+}
+
+/// Returns the query for a role setting. Only that of a superuser counts.
+fn recorded(setting: &str) -> String {
     format!(
         "SELECT min(split_part(s, '=', 2)) FROM pg_db_role_setting JOIN pg_roles r ON r.oid = setrole, \
-         unnest(setconfig) s WHERE rolsuper AND split_part(s, '=', 1) = '{ARCHIVE_GAP_SETTING}'"
+         unnest(setconfig) s WHERE rolsuper AND split_part(s, '=', 1) = '{setting}'"
     )
 }
 

@@ -109,6 +109,9 @@ async fn read_archive(session: &Session, report: &mut AuditReport) -> Option<()>
     report.standby_archiver_fails = rows.iter().flatten().flatten().any(sql::is_true);
     let rows = query(session, &sql::archive_gap()).await?;
     report.archive_gap = rows.into_iter().flatten().flatten().flatten().next();
+    let rows = query(session, &sql::backup_age()).await?;
+    let age = rows.into_iter().flatten().flatten().flatten().next();
+    report.backup_age_s = age.and_then(|it| it.parse().ok());
     Some(())
 }
 

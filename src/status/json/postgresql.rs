@@ -233,6 +233,7 @@ pub(super) struct ProbeJson<'a> {
     rest_api_tls: Option<&'static str>,
     rest_api_failure: Option<&'a str>,
     library_error: Option<&'a str>,
+    backup_age_s: Option<u64>,
     stale: bool,
 }
 
@@ -259,6 +260,7 @@ impl<'a> ProbeJson<'a> {
                 .audit
                 .as_ref()
                 .and_then(|it| it.library_error.as_deref()),
+            backup_age_s: probe.audit.as_ref().and_then(|it| it.backup_age_s),
             stale: probe.stale,
         }
     }

@@ -1,12 +1,15 @@
 //! Compares `src/manual/metrics.md` with the exported metrics.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use super::{MetricsFormat, text};
 use crate::failover::*;
 use crate::patroni::KeyLife;
 use crate::probe::ProbeAnswer;
+use crate::probe::audit::AuditReport;
 use crate::probe::write_check::{WriteReport, WriteState};
+use crate::reactor::Instant;
 use crate::status::*;
 
 /// A metric's name, type and label names.
@@ -23,6 +26,10 @@ fn server() -> Server {
             answer: Some(ProbeAnswer::Refused),
             age_ms: Some(0),
             latency_us: Some(0),
+            audit: Some(Rc::new(AuditReport {
+                backup_age_s: Some(0),
+                ..AuditReport::new(Instant::now())
+            })),
             ..Probe::default()
         }),
         write_checks: WriteChecks(vec![WriteObservation {

@@ -69,6 +69,11 @@ pub(super) const SCOPE: &[(&str, &str, OfScope)] = &[
         },
     ),
     (
+        "pg_witness_patroni_backup_age_seconds",
+        "The time since the last backup; no sample before the first, or without a login.",
+        |s| Some(s.scope.backup_age()?.as_secs().to_string()),
+    ),
+    (
         "pg_witness_patroni_standby_differs",
         "Whether the audit has found that a standby differs from the primary.",
         |s| {

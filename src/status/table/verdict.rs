@@ -89,6 +89,8 @@ pub(super) fn text(
             stall
                 .enabled
                 .then(|| format!("Stall failover{of}: {}", stall.sentence)),
+            (assessed.scope.backup_age())
+                .map(|age| format!("Last backup{of}: {} ago.", seconds(age.as_secs() * 1000))),
         ];
         for line in lines.into_iter().flatten() {
             out = out + "\n" + &paragraph(WIDTH, "", &line, "");

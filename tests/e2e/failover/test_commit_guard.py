@@ -74,7 +74,7 @@ def test_guard_that_sessions_load_prevents_neither_a_restore_elsewhere_nor_a_maj
     assert '= "t"' in restored.stdout, restored
 
     words = {"/usr/lib/postgresql/18/bin": str(majors()[18])}
-    book = Runbook(s, "upgrading.md", "Upgrading PostgreSQL to a new major version", words=words)
+    book = Runbook(s, "upgrading.md", "A major upgrade by hand", words=words)
     book.run(through=6)
     reset_system_id(s, book)
     book.run()

@@ -69,7 +69,7 @@ def test_upgrade_to_postgresql_19_doubles_the_locks_once(s):
     """Only the new version's number matters for this step, so a script stands for that server."""
     primary = s.primary()
     primary.host.install("/srv/postgres", "#!/bin/sh\necho 'postgres (PostgreSQL) 19.1'\n", mode="755")
-    heading = "Upgrading PostgreSQL to a new major version"
+    heading = "A major upgrade by hand"
     lines = next(it.lines for it in blocks("upgrading.md", heading) if it.step == 4)
     for _ in range(2):
         shell(primary, "\n".join(lines).replace("/usr/lib/postgresql/18/bin", "/srv"))

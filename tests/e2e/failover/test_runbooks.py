@@ -202,7 +202,7 @@ def test_runbook_major_upgrade(s):
     book = Runbook(
         s,
         "upgrading.md",
-        "Upgrading PostgreSQL to a new major version",
+        "A major upgrade by hand",
         words={"/usr/lib/postgresql/18/bin": str(majors()[18])},
     )
     book.run(through=6)

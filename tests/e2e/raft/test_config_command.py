@@ -111,3 +111,15 @@ def test_terminal_does_not_show_a_secret(server):
         assert process.wait(60) == 0 and b"hidden" not in terminal.read(4096)
     os.close(theirs)
     assert config("get", file, "etcd3.password") == "hidden\n"
+
+
+def test_copy_sets_all_keys_or_none(server):
+    source, file = server / "source.json", server / "pg-witness.json"
+    source.write_text(json.dumps({"probe": {"password": SECRET}, "notify": {"syslog": ["udp://a:514"]}}))
+    before = file.read_text()
+    assert "has no key http" in config("copy", source, file, "notify", "http", status=1)
+    assert file.read_text() == before
+    config("copy", source, file, "notify", "probe.password")
+    expected = json.loads(before) | {"notify": {"syslog": ["udp://a:514"]}}
+    expected["probe"]["password"] = SECRET
+    assert json.loads(file.read_text()) == expected

@@ -74,7 +74,8 @@ def generate(d: Deployment, options: str = "", mistakes: Mapping[str, str] | Non
     """Runs the manual's command, and copies the directories to their hosts."""
     pg1, *others = d.members
     pg1.type("apt install ./pg-witness_*.deb")
-    (command,) = re.findall(r"(?m)^ +(pg-witness new-cluster .*)", (ROOT / "src/manual" / PAGE).read_text())
+    (command,) = re.findall(r"(?m)^ +(pg-witness cluster install .*)", (ROOT / "src/manual" / PAGE).read_text())
+    command = command.replace("cluster install", "new-cluster")
     for right, wrong in (mistakes or {}).items():
         command = command.replace(right, wrong)
     if d.case.generator:

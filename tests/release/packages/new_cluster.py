@@ -114,20 +114,25 @@ def query(client: Machine, url: str, statement: str) -> str:
 
 
 def generate(case: Case, directory: Path) -> str:
-    """Runs the README's command with the options of `case`, and returns its output."""
+    """Runs `new-cluster` with the README's hosts and the options of `case`, and returns its output."""
     (line,) = re.findall(
-        r"(?m)^    pg-witness (new-cluster .*) --clients \S+$",
+        r"(?m)^    pg-witness cluster install (.*) --clients .*$",
         (ROOT / "README.md").read_text(),
     )
     return subprocess.check_output(
-        [case.binary(), *case.addressed(line.replace(THIRD, case.witness)).split(), *case.options.split()],
+        [
+            case.binary(),
+            "new-cluster",
+            *case.addressed(line.replace(THIRD, case.witness)).split(),
+            *case.options.split(),
+        ],
         cwd=directory,
         text=True,
     )
 
 
 def set_up(case: Case, hosts: list[Machine], package: Path, directory: Path) -> str:
-    """Runs the README's command and everything that it prints. Returns all output."""
+    """Runs that command and everything that it prints. Returns all output."""
     output = generate(case, directory)
     *blocks, (status,) = commands(output)
     if case.tls:

@@ -97,7 +97,10 @@ def test_existing_server_with_an_appliance_behind_nat_survives_a_power_cut(sites
     for server in d.servers:
         server.put(today, "/root/")
     pg1.type("apt install ./pg-witness_*.deb")
-    (command,) = re.findall(r"(?m)^ +(pg-witness new-cluster .*)", (ROOT / "src/manual/existing-server.md").read_text())
+    (command,) = re.findall(
+        r"(?m)^ +(pg-witness cluster install .*)", (ROOT / "src/manual/existing-server.md").read_text()
+    )
+    command = command.replace("cluster install", "new-cluster")
     output = pg1.type(f"{command.replace(THIRD, TUNNEL_ADDRESS)} --witness appliance")
     _watchdog, (check_pg2,), (prepare,), (on_pg1,), (restart,), (on_pg2,), _status = commands(output)
 

@@ -1,4 +1,4 @@
-"""Executes the lines of `getting-started.md`, and then those of `backups.md`, on three fresh hosts."""
+"""Executes the rehearsal of `getting-started.md`, and then the steps by hand of `backups.md`, on three fresh hosts."""
 
 from functools import partial
 from pathlib import Path
@@ -7,7 +7,7 @@ import pytest
 from framework.patroni.runbook import blocks
 
 from release.packages.deployment import APPLICATION_HOST, Deployment
-from release.packages.new_cluster import HOSTS, PASSWORD, Case, fresh_hosts, recipe, wait
+from release.packages.new_cluster import HOSTS, PASSWORD, Case, fresh_hosts, recipe, set_up, wait
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -19,8 +19,8 @@ def follow_backups(d: Deployment, heading: str, words: dict[str, str] | None = N
 def back_up_and_recover_a_table(d: Deployment) -> None:
     d.servers[0].type("chown postgres /mnt/backup")
     follow_backups(d, "Setting up pgBackRest")
-    follow_backups(d, "Monitoring the nightly job", {"https://hc-ping.com/YOUR-CHECK": "http://127.0.0.1:8000/"})
     for server, requests in zip(d.await_redundancy(), (1, 0)):
+        server.type("echo 'url = http://127.0.0.1:8000/' > /etc/backup-heartbeat")
         server.type("systemd-run --unit heartbeat --working-directory /srv python3 -m http.server --bind 127.0.0.1")
         wait(d.members, lambda it=server: it("curl", "-I", "127.0.0.1:8000", check=False).returncode == 0)
         server.type("runuser -u postgres -- nightly-backup && journalctl --sync")
@@ -46,19 +46,12 @@ def repair_user_ids(d: Deployment) -> None:
 
 
 def test_page_leads_from_empty_hosts_to_a_rehearsed_failover(engine, today: Path, tmp_path: Path, request) -> None:
-    case = Case(13)
+    case = Case(13, "--os debian-13 --clients 10.0.4.0/24")
     storage = ["--volume", f"{tmp_path}/storage:/mnt/backup"]
     with fresh_hosts(engine, case, {**HOSTS, "app": APPLICATION_HOST}, lambda _: storage) as hosts:
         d = Deployment(case, hosts, tmp_path)
         request.addfinalizer(d.stop_writers)
-        create = partial(d.follow, "Creating the cluster", dict(zip(HOSTS, d.members)), page="getting-started.md")
-        for host in d.members:
-            host.put(today, "/root/")
-        create(steps=[1])
-        hosts[0].engine("cp", "pg1:/root/orders", tmp_path)
-        for host in d.members:
-            host.put(tmp_path / "orders" / host.name, "/root/")
-        create(steps=[3, 4])
+        set_up(case, d.members, today, tmp_path)
         primary, standby = d.await_redundancy()
         primary.type(f"yes {PASSWORD} | {recipe('Allowing connections')[0][0]}")
         d.start_psycopg("libpq", f"{recipe('libpq')[0][0]} password={PASSWORD}")

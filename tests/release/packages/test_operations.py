@@ -330,7 +330,7 @@ def test_major_upgrade_keeps_the_settings(d):
 
     def upgrade(steps, on=hosts):
         d.follow(
-            "Upgrading PostgreSQL to a new major version",
+            "A major upgrade by hand",
             on,
             {"/usr/lib/postgresql/18/bin": str(majors()[18])},
             steps,

@@ -17,7 +17,7 @@ pub struct ReplaceArgs {
     pub(super) platform: PlatformOptions,
 }
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub(in crate::cli) struct ReplaceHostArgs {
     /// The lost server's name in Patroni, or the word witness. Without HOST, the new host has the old address.
     #[arg(value_name = "NAME[=HOST]")]

@@ -1,7 +1,7 @@
 //! The output of `replace-host`. Pure. Only shell commands are indented.
 
 use super::Replacement;
-use super::copies::{SYNCHRONIZED_SLOTS, slot_name};
+use super::copies::SYNCHRONIZED_SLOTS;
 use super::scripts::{PASSWORD_SCRIPT, UPDATE_SCRIPT};
 use crate::cli::new_cluster::instructions::{
     UPDATES, create_certificate, enable_watchdog, installation, untested,
@@ -163,11 +163,9 @@ impl Replacement {
     fn completion_of_server(&self) -> Vec<String> {
         let (scope, name) = (&self.cluster.name, &self.new.name);
         let mut steps = Vec::new();
-        if self.survivor.patroni_yml.has(SYNCHRONIZED_SLOTS) {
-            let edit = format!(
-                "pg-witness config set {DEFAULT_PATRONI_FILE} {SYNCHRONIZED_SLOTS}={}",
-                slot_name(name)
-            );
+        if let Some(slot) = self.synchronized_slot() {
+            let edit =
+                format!("pg-witness config set {DEFAULT_PATRONI_FILE} {SYNCHRONIZED_SLOTS}={slot}");
             let heading = "Here, let logical consumers wait for the new server";
             steps.push(block(heading, &[edit, "systemctl reload patroni".into()]));
         }

@@ -25,7 +25,7 @@ use crate::util::json;
 pub mod args;
 mod copies;
 mod instructions;
-mod scripts;
+pub(in crate::cli) mod scripts;
 pub(super) mod survey;
 
 /// The certificates and keys that a successor gets from the survivor. PostgreSQL can still present the
@@ -134,6 +134,17 @@ impl Replacement {
             old,
             new,
         })
+    }
+
+    /// Returns the lost host and its successor.
+    pub(super) fn hosts(&self) -> [&NewHost; 2] {
+        [&self.old, &self.new]
+    }
+
+    /// Returns the slot for which the survivor's logical consumers must wait, if they wait for any.
+    pub(super) fn synchronized_slot(&self) -> Option<String> {
+        let waits = self.survivor.patroni_yml.has(copies::SYNCHRONIZED_SLOTS);
+        (waits && self.is_of_server()).then(|| copies::slot_name(&self.new.name))
     }
 
     fn is_of_server(&self) -> bool {

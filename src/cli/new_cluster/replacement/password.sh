@@ -63,6 +63,7 @@ finish() {
 
 await_new_password() { await 60 accepts "$own" "$new" || refuse 'pg-witness has not read the new password; see its log'; }
 
+# change_member RESTARTS: unless that is true, the caller restarts the members.
 change_member() {
     if ! has_password "$new"; then
         await 10 is_complete || has_begun || refuse 'the Raft group must have three of three votes; see pg-witness status'
@@ -79,6 +80,7 @@ change_member() {
     fi
     accepts "$own" "$new" || reload
     await_new_password
+    $1 || return 0
     if all_have_changed || [ "$own" = "$third" ]; then
         echo 'This host has the new Raft password, and was the last one.'
     else
@@ -118,9 +120,14 @@ if [ $# = 2 ] && [ "$1" = --appliance ]; then
     change_appliance "$2"
     exit
 fi
-find_own "$first" "$second" "$third" || refuse "run this script on the hosts of the cluster: $first $second $third"
+find_own "$first" "$second" "$third" || [ "$*" != --if-begun ] || exit 0
+[ -n "${config:-}" ] || refuse "run this script on the hosts of the cluster: $first $second $third"
 case $* in
-    '') change_member ;;
+    '') change_member true ;;
+    # These three are for pg-witness cluster.
+    --check) has_password "$old" || refuse "$config does not contain the Raft password; see pg-witness help raft-password" ;;
+    --without-restart) change_member false ;;
+    --if-begun) ! has_begun || change_member true ;;
     --restart) restart_member ;;
     --finish) finish ;;
     *) refuse "$*: the options are --restart, and --appliance DIRECTORY" ;;

@@ -7,17 +7,39 @@ use crate::cli::new_cluster::script;
 use crate::util::text::shell_word;
 
 /// The script for the two other hosts, if the address changes.
-pub(super) const UPDATE_SCRIPT: &str = "update.sh";
+pub(in crate::cli) const UPDATE_SCRIPT: &str = "update.sh";
 
 /// The script that changes the Raft password on all three hosts.
-pub(super) const PASSWORD_SCRIPT: &str = "password.sh";
+pub(in crate::cli) const PASSWORD_SCRIPT: &str = "password.sh";
+
+fn functions(scope: &str) -> String {
+    let member = include_str!("member.sh");
+    format!("{}\nscope={scope}\n\n{member}", script::FUNCTIONS)
+}
+
+/// `members` has the Raft addresses of the two servers and the witness.
+pub(in crate::cli) fn password_script(
+    scope: &str,
+    members: &[String; 3],
+    old: &str,
+    new: &str,
+) -> String {
+    let [first, second, third] = members.each_ref().map(|it| shell_word(it));
+    format!(
+        "#!/bin/sh\n\
+         # Written by pg-witness. Changes the Raft password, which shuts out a replaced host, and can be run again.\n\
+         set -eu\n\n\
+         {}\n\
+         # The two servers, the witness, and the passwords.\n\
+         first={first} second={second} third={third}\n\
+         old={} new={new}\n\n{}",
+        functions(scope),
+        shell_word(old),
+        include_str!("password.sh"),
+    )
+}
 
 impl Replacement {
-    fn functions(&self) -> String {
-        let (scope, member) = (&self.cluster.name, include_str!("member.sh"));
-        format!("{}\nscope={scope}\n\n{member}", script::FUNCTIONS)
-    }
-
     pub(super) fn update_script(&self) -> String {
         let Self {
             cluster, old, new, ..
@@ -25,7 +47,7 @@ impl Replacement {
         let others = Vec::from_iter(cluster.partners(new).map(NewHost::raft_address));
         format!(
             include_str!("update.sh.in"),
-            functions = self.functions(),
+            functions = functions(&cluster.name),
             scope = cluster.name,
             name = new.name,
             others = others.join(" "),
@@ -42,18 +64,12 @@ impl Replacement {
     }
 
     pub(super) fn password_script(&self, new: &str) -> String {
-        let [first, second, third] = self.cluster.hosts().map(NewHost::raft_address);
-        format!(
-            "#!/bin/sh\n\
-             # Written by pg-witness replace-host. Changes the Raft password, which shuts out the old host, and can be run again.\n\
-             set -eu\n\n\
-             {}\n\
-             # The two servers, the witness, and the passwords.\n\
-             first={first} second={second} third={third}\n\
-             old={} new={new}\n\n{}",
-            self.functions(),
-            shell_word(&self.survivor.raft_password()),
-            include_str!("password.sh"),
+        let members = self.cluster.hosts().map(NewHost::raft_address);
+        password_script(
+            &self.cluster.name,
+            &members,
+            &self.survivor.raft_password(),
+            new,
         )
     }
 }

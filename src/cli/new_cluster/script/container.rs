@@ -1,6 +1,6 @@
 //! The script of a witness that runs in a container of Docker or Podman. Pure.
 
-use super::{Step, begin_witness, configure};
+use super::{END_OF_CHECKS, Step, begin_witness, configure};
 use crate::cli::new_cluster::args::NewCluster;
 
 /// The user of the container image.
@@ -16,7 +16,7 @@ pub(super) fn steps(cluster: &NewCluster) -> Vec<Step> {
     let mut steps = begin_witness(cluster);
     steps.extend([
         Step("Select the engine.", engine.map(Into::into).collect()),
-        Step("Load the image.", vec![load]),
+        Step("Load the image.", vec![END_OF_CHECKS.into(), load]),
         Step("Start the witness.", start),
     ]);
     steps

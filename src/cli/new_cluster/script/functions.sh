@@ -8,6 +8,9 @@ refuse() {
     exit 1
 }
 
+# Succeeds in a step of pg-witness cluster, which performs the following steps too.
+is_task() { [ -n "${PGWITNESS_TASK:-}" ]; }
+
 as_postgres() { runuser -u postgres -- env -C / "$@"; }
 
 # await SECONDS COMMAND...: repeats COMMAND until it succeeds.
@@ -271,7 +274,7 @@ solicit_neighbors_sooner() { shorten_keepalive; }
 
 # The cluster's limits are known only once the database exists.
 check_disk() {
-    { await 1 pg-witness dcs get initialize && pg-witness prepare /etc/patroni/config.yml disk; } ||
+    { await 1 pg-witness dcs get initialize && pg-witness prepare /etc/patroni/config.yml disk; } || is_task ||
         echo 'Note: if the disks of the servers differ in size, run this script again on the smaller one when the cluster runs.'
 }
 
@@ -366,7 +369,7 @@ is_patroni_member() {
 await_patroni() {
     if await 10 pg-witness dcs list; then
         await 90 is_patroni_member "$1" || refuse 'Patroni does not run; see journalctl -u patroni, and run this script again'
-    else
+    elif ! is_task; then
         echo 'Note: Patroni cannot start yet, because the DCS has no quorum. A new cluster forms when all three hosts are' \
             'installed, unless a firewall blocks the Raft port between them.'
     fi

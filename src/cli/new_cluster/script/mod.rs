@@ -20,7 +20,7 @@ pub(super) const NAME: &str = "install.sh";
 pub(super) const IMAGE: &str = "pg-witness-pi-lts.img.xz";
 
 /// The shell functions that the scripts read, except that of an appliance.
-pub(super) const FUNCTIONS: &str = include_str!("functions.sh");
+pub(in crate::cli) const FUNCTIONS: &str = include_str!("functions.sh");
 
 /// The further functions for the server that has the database.
 pub(super) const TAKEOVER: &str = include_str!("takeover.sh");
@@ -33,6 +33,9 @@ pub(super) const SITE: &str = include_str!("site.sh");
 
 /// The argument with which the second server's script does everything except start Patroni.
 pub(super) const PREPARE: &str = "--prepare";
+
+/// Ends a script whose argument asks only for the checks of the host.
+const END_OF_CHECKS: &str = "[ \"$*\" != --check ] || exit 0";
 
 /// The files of a host with `--tls`, which `new-cluster` does not create.
 const CERTIFICATES: [&str; 3] = [ISSUED.trusted, ISSUED.certificate, ISSUED.key];
@@ -88,10 +91,10 @@ fn conclusion(cluster: &NewCluster, NewHost { name, .. }: &NewHost) -> String {
 fn check_arguments(cluster: &NewCluster, host: &NewHost) -> String {
     if cluster.existing.is_some() && cluster.is_server(host) && !cluster.has_database(host) {
         format!(
-            "[ $# = 0 ] || [ \"$*\" = {PREPARE} ] || refuse \"$*: the only option is {PREPARE}\"\n"
+            "case $* in '' | --check | {PREPARE}) ;; *) refuse \"$*: the options are --check and {PREPARE}\" ;; esac\n"
         )
     } else {
-        "[ $# = 0 ] || refuse \"$*: this host's script has no options\"\n".into()
+        "case $* in '' | --check) ;; *) refuse \"$*: the only option is --check\" ;; esac\n".into()
     }
 }
 
@@ -154,6 +157,9 @@ fn add_site(cluster: &NewCluster) -> Step {
     let (host, advice) = (&cluster.witness, after_a_mistake(cluster));
     let (name, port) = (&cluster.name, host.raft_port);
     let mut site = require_lasting_entries(cluster);
+    site.push(format!(
+        "[ \"$*\" != --check ] || {{ check_site {name} {port} '{advice}'; exit; }}"
+    ));
     site.push(format!("add_site {name} {port} '{advice}'"));
     // The status page shows every cluster, so its port stays closed.
     let servers = cluster.partners(host);

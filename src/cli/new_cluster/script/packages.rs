@@ -1,5 +1,6 @@
 //! The commands that install the software of a host. Pure.
 
+use super::END_OF_CHECKS;
 use crate::cli::new_cluster::args::NewCluster;
 use crate::cli::new_cluster::host::NewHost;
 use crate::cli::new_cluster::os::{Family, PINNED_PATRONI};
@@ -11,6 +12,7 @@ const UNIT: &str = "/etc/systemd/system/patroni.service";
 pub(super) fn for_witness() -> Vec<String> {
     vec![
         "find_package".into(),
+        END_OF_CHECKS.into(),
         "if command -v apt-get >/dev/null; then".into(),
         "    # The package rarely needs the archive, which apt rejects while the clock is behind."
             .into(),

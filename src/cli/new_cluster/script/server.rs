@@ -1,7 +1,8 @@
 //! The steps of a server's install script. Pure.
 
 use super::{
-    CERTIFICATES, Step, after_a_mistake, check_first_run, configure, existing, ip_word, packages,
+    CERTIFICATES, END_OF_CHECKS, Step, after_a_mistake, check_first_run, configure, existing,
+    ip_word, packages,
 };
 use crate::cli::new_cluster::args::NewCluster;
 use crate::cli::new_cluster::host::NewHost;
@@ -73,6 +74,7 @@ fn checks(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     }
     checks.extend(check_first_run(cluster, remedy, &first_run, &ports));
     checks.extend(existing::check_database(cluster, host));
+    checks.push(END_OF_CHECKS.into());
     checks
 }
 

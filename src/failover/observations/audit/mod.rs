@@ -19,6 +19,9 @@ mod roles;
 /// The time for which a segment may wait while none is archived.
 const ARCHIVING_TIME_MAX: Duration = Duration::from_secs(300);
 
+/// The age from which the nightly backup has stopped. It leaves half a day for a repeated or slower one.
+const BACKUP_AGE_MAX: Duration = Duration::from_hours(36);
+
 /// The use of a disk, in percent, from which it is nearly full.
 const DISK_USE_PERCENT_MAX: u8 = 90;
 
@@ -36,6 +39,7 @@ impl AuditHistory {
         let [differing, sized] = self.differences.observe(scope, now).unwrap_or_default();
         let found = [
             (Topic::ArchiveGap, archive_gap(scope)),
+            (Topic::BackupsStopped, stopped_backups(scope)),
             (Topic::RoleExpired, self.roles.observe(scope)),
             (Topic::StandbyDiffers, differing),
             (Topic::SizingDiffers, sized),
@@ -64,6 +68,12 @@ fn archive_gap(scope: &Scope) -> Option<String> {
     Some(format!(
         "The WAL archive lacks {file}, so no backup can be restored to a later time."
     ))
+}
+
+fn stopped_backups(scope: &Scope) -> Option<String> {
+    let hours = BACKUP_AGE_MAX.as_secs() / 3600;
+    (scope.backup_age()? >= BACKUP_AGE_MAX)
+        .then(|| format!("No backup has succeeded for over {hours} hours."))
 }
 
 /// Returns the findings that concern one server alone.

@@ -4,7 +4,7 @@ set -eu
 cd "$(dirname "$0")"
 . ./functions.sh
 [ "$(id -u)" = 0 ] || refuse 'run this script as root'
-[ $# = 0 ] || refuse "$*: this host's script has no options"
+case $* in '' | --check) ;; *) refuse "$*: the only option is --check" ;; esac
 
 # Check the host.
 is_installed || is_system debian 12 || refuse 'these files are for Debian 12; both servers need the same system. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
@@ -37,6 +37,7 @@ if $is_first_run; then
         refuse 'Patroni would not recognize the running PostgreSQL: the clock has been set since its start,' \
             'or a wrapper script delayed that start. Restart PostgreSQL without a delay, and run this script again'
 fi
+[ "$*" != --check ] || exit 0
 
 # Install the software. Neither a package nor needrestart may start or restart PostgreSQL.
 write /etc/postgresql-common/createcluster.d/patroni.conf 'create_main_cluster = false'

@@ -4,7 +4,7 @@ set -eu
 cd "$(dirname "$0")"
 . ./functions.sh
 [ "$(id -u)" = 0 ] || refuse 'run this script as root'
-[ $# = 0 ] || [ "$*" = --prepare ] || refuse "$*: the only option is --prepare"
+case $* in '' | --check | --prepare) ;; *) refuse "$*: the options are --check and --prepare" ;; esac
 
 # Check the host.
 is_installed || is_system debian 12 || refuse 'these files are for Debian 12; both servers need the same system. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
@@ -21,6 +21,7 @@ if ! is_installed; then
         /var/lib/postgresql/*/PG_VERSION /var/lib/postgresql/*/*/PG_VERSION /var/lib/postgresql/15/main/*
     require_free_ports 2222 2379 8008 5433
 fi
+[ "$*" != --check ] || exit 0
 
 # Install the software. Neither a package nor needrestart may start or restart PostgreSQL.
 write /etc/postgresql-common/createcluster.d/patroni.conf 'create_main_cluster = false'

@@ -4,7 +4,7 @@ set -eu
 cd "$(dirname "$0")"
 . ./functions.sh
 [ "$(id -u)" = 0 ] || refuse 'run this script as root'
-[ $# = 0 ] || refuse "$*: this host's script has no options"
+case $* in '' | --check) ;; *) refuse "$*: the only option is --check" ;; esac
 
 # Check the host.
 is_installed || is_system rhel 10 || refuse 'these files are for RHEL 10; generate them again with the right --os, or see pg-witness help other-systems. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
@@ -26,6 +26,7 @@ if ! is_installed; then
         /var/lib/pgsql/*/PG_VERSION /var/lib/pgsql/*/*/PG_VERSION
     require_free_ports 2222 2379 8008 5432 8272
 fi
+[ "$*" != --check ] || exit 0
 
 # Install the software. Neither a package nor needrestart may start or restart PostgreSQL.
 exclude_from_red_hat

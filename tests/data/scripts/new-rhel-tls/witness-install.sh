@@ -4,7 +4,7 @@ set -eu
 cd "$(dirname "$0")"
 . ./functions.sh
 [ "$(id -u)" = 0 ] || refuse 'run this script as root'
-[ $# = 0 ] || refuse "$*: this host's script has no options"
+case $* in '' | --check) ;; *) refuse "$*: the only option is --check" ;; esac
 
 # Check the host.
 ! has_address pg1.example.org || refuse 'this host is pg1; run the script of that name. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
@@ -17,6 +17,7 @@ if has_other_configuration; then
     require_lasting_entry pg1.example.org
     require_lasting_entry pg2.example.org
     require_lasting_entry witness.example.org
+    [ "$*" != --check ] || { check_site orders 2222 'After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'; exit; }
     add_site orders 2222 'After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
     admit "$(lookup pg1.example.org)" 2222
     admit "$(lookup pg2.example.org)" 2222
@@ -40,6 +41,7 @@ fi
 
 # Install the package.
 find_package
+[ "$*" != --check ] || exit 0
 if command -v apt-get >/dev/null; then
     # The package rarely needs the archive, which apt rejects while the clock is behind.
     await_apt apt-get update || true

@@ -4,7 +4,7 @@ set -eu
 cd "$(dirname "$0")"
 . ./functions.sh
 [ "$(id -u)" = 0 ] || refuse 'run this script as root'
-[ $# = 0 ] || refuse "$*: this host's script has no options"
+case $* in '' | --check) ;; *) refuse "$*: the only option is --check" ;; esac
 
 # Check the host.
 is_installed || is_system debian 12 || refuse 'these files are for Debian 12; generate them again with the right --os, or see pg-witness help other-systems. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
@@ -21,6 +21,7 @@ if ! is_installed; then
         /var/lib/postgresql/*/PG_VERSION /var/lib/postgresql/*/*/PG_VERSION
     require_free_ports 2222 2379 8008 5432
 fi
+[ "$*" != --check ] || exit 0
 
 # Install the software. Neither a package nor needrestart may start or restart PostgreSQL.
 write /etc/postgresql-common/createcluster.d/patroni.conf 'create_main_cluster = false'

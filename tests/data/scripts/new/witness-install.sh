@@ -4,7 +4,7 @@ set -eu
 cd "$(dirname "$0")"
 . ./functions.sh
 [ "$(id -u)" = 0 ] || refuse 'run this script as root'
-[ $# = 0 ] || refuse "$*: this host's script has no options"
+case $* in '' | --check) ;; *) refuse "$*: the only option is --check" ;; esac
 
 # Check the host.
 ! has_address 10.0.1.1 || refuse 'this host is pg1; run the script of that name. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
@@ -14,6 +14,7 @@ has_address 10.0.3.9 || echo 'Note: this host lacks the address 10.0.3.9, at whi
 # If this host is already a witness, only add the cluster to conf.d.
 . ./site.sh
 if has_other_configuration; then
+    [ "$*" != --check ] || { check_site orders 2222 'After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'; exit; }
     add_site orders 2222 'After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
     admit 10.0.1.1 2222
     admit 10.0.2.1 2222
@@ -32,6 +33,7 @@ fi
 
 # Install the package.
 find_package
+[ "$*" != --check ] || exit 0
 if command -v apt-get >/dev/null; then
     # The package rarely needs the archive, which apt rejects while the clock is behind.
     await_apt apt-get update || true

@@ -4,7 +4,7 @@ set -eu
 cd "$(dirname "$0")"
 . ./functions.sh
 [ "$(id -u)" = 0 ] || refuse 'run this script as root'
-[ $# = 0 ] || [ "$*" = --prepare ] || refuse "$*: the only option is --prepare"
+case $* in '' | --check | --prepare) ;; *) refuse "$*: the options are --check and --prepare" ;; esac
 
 # The old host has the same passwords, so only this very file shows an earlier run.
 is_installed() { cmp -s pg-witness.json /etc/pg-witness/config; }
@@ -24,6 +24,7 @@ if ! is_installed; then
         /var/lib/postgresql/*/PG_VERSION /var/lib/postgresql/*/*/PG_VERSION /var/lib/postgresql/15/main/*
     require_free_ports 2222 2379 8008 5433
 fi
+[ "$*" != --check ] || exit 0
 
 # Install the software. Neither a package nor needrestart may start or restart PostgreSQL.
 write /etc/postgresql-common/createcluster.d/patroni.conf 'create_main_cluster = false'
