@@ -7,8 +7,8 @@ packages=() extensions=()
 environments=()
 # Further major versions of PostgreSQL.
 majors=()
-# Servers that are unpacked, and packages from npm.
-servers=() node_modules=()
+# Servers that are unpacked, those from conda-forge, and packages from npm.
+servers=() conda_servers=() node_modules=()
 needed=" "
 
 needs() { [[ $needed == *" $1 "* ]]; }
@@ -42,7 +42,7 @@ add_stage() {
             packages+=(minisign pgbouncer) majors+=(10 18)
             ;;
         --long)
-            need --default eyes production
+            need --default eyes production tasks
             packages+=(spin) extensions+=(cron) majors+=({11..17})
             ;;
         --smoke)
@@ -59,6 +59,11 @@ add_stage() {
         production)
             need :clusters :drivers :dnf
             packages+=(pgbackrest ufw golang-go golang-github-jackc-pgx-v4-dev golang-github-lib-pq-dev)
+            ;;
+        tasks)
+            need :clusters
+            packages+=(binutils debian-archive-keyring debootstrap slirp4netns systemd-container)
+            majors+=(16 18) conda_servers+=(minio-server)
             ;;
         eyes)
             need :clusters :status :npm

@@ -1,0 +1,1 @@
+"""`pg-witness cluster`, on Debian hosts with systemd and sshd."""
