@@ -88,9 +88,13 @@ pub(super) fn unsealed_config<'a>(secrets: &SealSecrets, store: &'a Store) -> Op
     found.map(|(key, _)| key)
 }
 
+/// From version 257 on, systemd gives the state directory to this user ID, and maps that to the service's.
+const NOBODY: u32 = 65534;
+
 /// A cluster whose Patroni uses the pg-witness of this host.
 pub(super) struct SealingServer {
     cluster: ClusterConfig,
+    configuration: PathBuf,
     /// The file with the secrets.
     path: PathBuf,
     raft_keys: Vec<Arc<pysyncobj::Key>>,
@@ -103,6 +107,7 @@ impl SealingServer {
         };
         let derive = |it: &Secret| Arc::new(pysyncobj::Key::derive(it.expose()));
         cluster.etcd3.is_some().then(|| Self {
+            configuration: file.clone(),
             path: secrets_file::path(file, &cluster.name),
             raft_keys: cluster.password.iter().map(derive).collect(),
             cluster: cluster.clone(),
@@ -229,7 +234,10 @@ impl SealingServer {
                 directory.display()
             )
         })?;
-        let ownership = Ownership::of(&account).with_mode(0o600);
+        let ownership = match Ownership::of(&account) {
+            Ownership { user: NOBODY, .. } => Ownership::of_service(&self.configuration)?,
+            ownership => ownership.with_mode(0o600),
+        };
         file::write(&self.path, secrets.text().as_bytes(), ownership)?;
         if self.is_running() {
             self.reload()?;

@@ -8,6 +8,8 @@ use std::path::Path;
 
 use rustix::process::{getegid, geteuid};
 
+use crate::util::accounts::Accounts;
+
 /// The owner, group and permission bits of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ownership {
@@ -24,6 +26,20 @@ impl Ownership {
             group: metadata.gid(),
             mode: metadata.mode() & 0o777,
         }
+    }
+
+    /// Returns the ownership of a private file of the service, whose account owns its `configuration` unless root does.
+    pub fn of_service(configuration: &Path) -> Result<Self, String> {
+        let metadata = configuration.metadata();
+        let metadata = metadata
+            .map_err(|error| format!("cannot read {}: {error}", configuration.display()))?;
+        let mut ownership = Self::of(&metadata).with_mode(0o600);
+        if ownership.user == 0
+            && let Some((user, _)) = Accounts::of_host().id("pg-witness")
+        {
+            ownership.user = user;
+        }
+        Ok(ownership)
     }
 
     /// Returns the ownership of a file that belongs to the caller.

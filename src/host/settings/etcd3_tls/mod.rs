@@ -21,7 +21,6 @@ use crate::host::{Document, key_pair, retry};
 use crate::net::Endpoint;
 use crate::net::tls::TlsClient;
 use crate::reactor;
-use crate::util::accounts::Accounts;
 
 mod rule;
 
@@ -57,7 +56,11 @@ fn write_files() -> Result<bool, String> {
     if !path.exists() {
         let pair = key_pair::generate_for_loopback()?;
         let text = Zeroizing::new([pair.certificate.as_str(), &pair.key].concat());
-        file::write(path, text.as_bytes(), service_ownership()?)?;
+        file::write(
+            path,
+            text.as_bytes(),
+            Ownership::of_service(DEFAULT_FILE.as_ref())?,
+        )?;
     }
     let text = fs::read_to_string(path).map(Zeroizing::new);
     let text = text.map_err(|error| format!("cannot read {LOOPBACK_KEY_PAIR}: {error}"))?;
@@ -69,19 +72,6 @@ fn write_files() -> Result<bool, String> {
         })?;
     let certificate = format!("{certificate}{END_OF_CERTIFICATE}\n");
     file::update(LOOPBACK_CERTIFICATE, certificate.as_bytes(), 0o644)
-}
-
-/// The service's account owns its configuration, unless root does.
-fn service_ownership() -> Result<Ownership, String> {
-    let metadata = fs::metadata(DEFAULT_FILE);
-    let metadata = metadata.map_err(|error| format!("cannot read {DEFAULT_FILE}: {error}"))?;
-    let mut ownership = Ownership::of(&metadata).with_mode(0o600);
-    if ownership.user == 0
-        && let Some((user, _)) = Accounts::of_host().id("pg-witness")
-    {
-        ownership.user = user;
-    }
-    Ok(ownership)
 }
 
 /// Changes both configurations. After an error, the port and Patroni's file agree as before.
