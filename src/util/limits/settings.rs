@@ -47,7 +47,7 @@ pub const BOARD_EVENTS_MAX: usize = EVENTS_MAX / 2;
 /// Longest name of a zone, in bytes.
 pub const ZONE_BYTES_MAX: usize = 64;
 
-/// Largest update that a board takes, with its signature, in bytes: the binary has up to 7 MB, and an
+/// Largest update that a board takes, with its signature, in bytes: the binary has up to 8 MB, and an
 /// OS image 20 to 30 MB.
 pub const PROGRAM_BYTES_MAX: usize = 40 << 20;
 
