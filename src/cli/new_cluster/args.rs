@@ -190,15 +190,15 @@ pub(in crate::cli) struct NewClusterArgs {
     /// The witness.
     #[arg(value_name = "WITNESS=HOST", value_parser = witness_host)]
     third: NewHost,
-    /// Keep the database that runs on this host, which is the first server. The command only reads it, and takes
-    /// the system and the version from it. See pg-witness help existing-server.
+    /// Keep the database that runs on the first server, and take the system and the version from it. Run
+    /// new-cluster there. See pg-witness help existing-server.
     #[arg(long, conflicts_with_all = ["os", "postgresql"])]
     pub existing: bool,
     /// Let applications in these networks log in with a password.
     #[arg(long, value_name = "NETWORK,...", value_delimiter = ',', value_parser = network)]
     clients: Vec<Subnet>,
-    /// Write for debian-12, ubuntu-22.04, rhel-9 or a later release. The default is the system of this host if it
-    /// is one of the servers, and otherwise debian-12.
+    /// Write for debian-12, ubuntu-22.04, rhel-9 or a later release. The default is the system of the server that
+    /// writes the files, and elsewhere debian-12.
     #[arg(long, value_name = "SYSTEM", value_parser = system)]
     os: Option<Distribution>,
     /// Install this major version, from 14 to 19. The default depends on --os.

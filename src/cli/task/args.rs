@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 
 use crate::cli::new_cluster::args::NewClusterArgs;
 use crate::cli::new_cluster::replacement::args::ReplaceHostArgs;
+use crate::cli::options::AcceptLoss;
 
 /// The options that say how to run a task, each with the number of its values. They can differ when it continues.
 const RUN_OPTIONS: [(&str, usize); 5] = [
@@ -26,9 +27,9 @@ pub(in crate::cli) struct ClusterArgs {
     /// Log in as this account, which must be root, or have sudo without a password.
     #[arg(long, global = true, value_name = "USER")]
     pub(super) ssh_user: Option<String>,
-    /// Copy pg-witness's packages and container image from DIRECTORY to each new host.
-    #[arg(long, global = true, value_name = "DIRECTORY", default_value = ".")]
-    pub(super) packages: PathBuf,
+    /// Copy pg-witness's packages and container image from DIRECTORY to each new host. The default is the current one.
+    #[arg(long, global = true, value_name = "DIRECTORY")]
+    pub(super) packages: Option<PathBuf>,
     /// Do not ask.
     #[arg(long, global = true)]
     pub(super) yes: bool,
@@ -77,12 +78,8 @@ pub(super) enum Task {
         #[arg(long, value_name = "DIRECTORY")]
         bin_dir: Option<String>,
     },
-    /// End an unfinished task, and report the cluster's state.
-    Abandon {
-        /// Return from a major upgrade to the standby, which lacks all commits of the new version.
-        #[arg(long)]
-        accept_loss: bool,
-    },
+    /// End an unfinished task. With --accept-loss, return from a major upgrade to the standby.
+    Abandon(AcceptLoss),
 }
 
 #[derive(Debug, Args)]
@@ -104,7 +101,7 @@ pub(super) struct BackupArgs {
     #[arg(long, value_name = "NAME")]
     pub region: Option<String>,
     /// Verify that server with this CA.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long = "s3-ca-file", value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
     /// Encrypt a new repository with a random passphrase.
     #[arg(long)]

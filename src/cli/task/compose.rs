@@ -77,7 +77,7 @@ pub(super) fn plan(
         Task::Upgrade { version, bin_dir } => {
             plans::upgrade::draft(plan, &survey(None, env)?, *version, bin_dir.as_deref())?
         }
-        Task::Abandon { .. } => return Err("no task is unfinished on this server".into()),
+        Task::Abandon(_) => return Err("no task is unfinished on this server".into()),
     };
     Ok(draft.finish())
 }

@@ -54,7 +54,7 @@ pub(super) fn inputs(task: &Task) -> Result<Inputs, String> {
                 json!({"notify": section}).to_string(),
             );
         }
-        Task::Abandon { .. } => return Err("no task is unfinished on this server".into()),
+        Task::Abandon(_) => return Err("no task is unfinished on this server".into()),
         _ => {}
     }
     Ok(inputs)

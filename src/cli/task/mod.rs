@@ -63,8 +63,8 @@ fn print_plan(args: &ClusterArgs, words: Vec<String>, env: &Env) -> Result<(), S
 
 fn print_steps(args: &ClusterArgs, words: Vec<String>, env: &Env) -> Result<(), String> {
     let text = match (local_files::unfinished_plan()?, &args.task) {
-        (Some(plan), Task::Abandon { accept_loss }) => {
-            text::commands(&plan, abandonment(&plan, *accept_loss))
+        (Some(plan), Task::Abandon(consent)) => {
+            text::commands(&plan, abandonment(&plan, consent.accept_loss))
         }
         (Some(plan), _) => {
             require_same(&plan, &words).map(|()| text::commands(&plan, &plan.steps))?
@@ -88,7 +88,7 @@ fn drive(args: &ClusterArgs, words: &[String]) -> Result<Outcome, String> {
     let mut site = Operator {
         ssh: Ssh::new(args.ssh_user.clone())?,
         packages: if has_new_host {
-            local_files::packages(&args.packages)?
+            local_files::packages(args.packages.as_deref().unwrap_or(".".as_ref()))?
         } else {
             Files::default()
         },
@@ -108,8 +108,8 @@ fn drive(args: &ClusterArgs, words: &[String]) -> Result<Outcome, String> {
     };
     let stored = Some(ask(&remote::read_plan())?).filter(|it| !it.is_empty());
     let plan = match (stored.as_deref().map(Plan::parse).transpose()?, &args.task) {
-        (Some(plan), Task::Abandon { accept_loss }) => {
-            return driver::abandon(&plan, abandonment(&plan, *accept_loss), &mut site)
+        (Some(plan), Task::Abandon(consent)) => {
+            return driver::abandon(&plan, abandonment(&plan, consent.accept_loss), &mut site)
                 .map(|()| Outcome::Finished);
         }
         (Some(plan), _) => require_same(&plan, words).map(|()| plan)?,

@@ -39,7 +39,9 @@ fn arguments(command: &Command) -> Vec<&Arg> {
     let all = command
         .get_arguments()
         .chain(of_subcommands.filter(|it| !it.is_global_set()));
-    all.filter(|it| it.get_help().is_some() && it.get_id() != "help")
+    let mut seen = BTreeSet::new();
+    all.filter(|it| it.get_help().is_some() && it.get_id() != "help" && !it.is_hide_set())
+        .filter(|it| seen.insert(entry(it)))
         .collect()
 }
 

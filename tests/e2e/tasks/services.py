@@ -65,6 +65,6 @@ def s3(site: Site) -> Iterator[str]:
     )
     try:
         await_that(lambda: "API:" in server.log.read_text(), 60, server.log.read_text)
-        yield f"--endpoint {machine.address}:9000 --ca-file s3-ca.crt"
+        yield f"--endpoint {machine.address}:9000 --s3-ca-file s3-ca.crt"
     finally:
         server.kill()

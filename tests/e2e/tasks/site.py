@@ -253,7 +253,13 @@ class Site:
         self.servers = [*(it for it in self.servers if it is not lost), new]
         self.writer.tell([it.address for it in self.servers])
         self.await_status_of(self.servers[0], "2 of 3 members", "Writes: Yes")
+        self.await_disconnected(lost)
         return f"replace {member}={new.address}"
+
+    def await_disconnected(self, lost: SystemdHost) -> None:
+        """A replacement is refused until the first server's connection has timed out."""
+        script = f"! pg-witness raft members | grep '^{lost.address}:2222  *connected'"
+        await_that(partial(succeeds, self.servers[0], script), LIMIT_S, self.describe, every_s=1)
 
     def await_status_of(self, host: SystemdHost, *parts: str) -> None:
         def holds() -> bool:

@@ -82,8 +82,8 @@ def test_empty_hosts_get_every_task_with_one_command(empty_site, record_property
         assert acknowledged <= restored_rows(site)
 
         site.witness.cut_power()
+        site.await_disconnected(site.witness)
         site.witness = site.add_host("witness2", 15)
-        site.await_status("2 of 3 members", absent="3 of 3")
         began = clock.now()
         site.run(f"replace witness={site.witness.address}")
         print(f"without writes: witness {site.gap_s(began)} s")
@@ -94,8 +94,7 @@ def test_empty_hosts_get_every_task_with_one_command(empty_site, record_property
     assert version(site) == {"18"}
     assert site.sql(site.primary(), "SELECT count(*) > 0 FROM pg_stats WHERE tablename = 'writes'", "app") == "t"
     assert "18" in site.standby().run("runuser -u postgres -- env -C / pgbackrest info").partition("db (current)")[2]
-    raft = site.pg1 if site.pg1.is_on else site.pg2
-    raft = raft.run("pg-witness config get /etc/pg-witness/config clusters.0.password")
+    raft = site.primary().run("pg-witness config get /etc/pg-witness/config clusters.0.password")
     assert_no_trace(site, (first | second | site.passwords()) - {raft})
 
 

@@ -167,7 +167,7 @@ fn locate<'a>(
             return Err("the repository must be s3://BUCKET/PATH, or an absolute path of letters, digits and the characters /._-+".into());
         }
         if args.endpoint.is_some() || args.region.is_some() || args.ca_file.is_some() {
-            return Err("--endpoint, --region and --ca-file apply only to S3".into());
+            return Err("--endpoint, --region and --s3-ca-file apply only to S3".into());
         }
         settings.remove(&["repo1-type", "repo1-s3-", "repo1-storage-"]);
         settings.set("repo1-path", &format!("{directory}{SUBDIRECTORY}"))?;
