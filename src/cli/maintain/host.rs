@@ -2,13 +2,13 @@
 
 use std::env;
 use std::ffi::OsStr;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use super::{MaintainArgs, process};
 use crate::config::{Config, DEFAULT_PATRONI_FILE, PatroniServer, Source, shown};
-use crate::host::paths::TASKS_DIRECTORY;
+use crate::host::task_file;
 use crate::util::text::escaped;
 
 pub(super) const PATRONI_UNIT: &str = "patroni";
@@ -104,13 +104,7 @@ impl LocalHost {
 
 /// Fails while a task of `pg-witness cluster` is unfinished on this host, unless one of its steps runs this command.
 pub(super) fn require_no_task() -> Result<(), String> {
-    let tasks = fs::read_dir(TASKS_DIRECTORY)
-        .into_iter()
-        .flatten()
-        .flatten();
-    let mut tasks = tasks.filter(|it| !it.file_name().as_encoded_bytes().starts_with(b"."));
-    let command = tasks.find_map(|it| fs::read_to_string(it.path().join("command")).ok());
-    match command.filter(|_| env::var_os("PGWITNESS_TASK").is_none()) {
+    match task_file("command").filter(|_| env::var_os("PGWITNESS_TASK").is_none()) {
         Some(command) => Err(format!(
             "A task is unfinished: {}. Continue or abandon it; see pg-witness help tasks.",
             escaped(command.trim_end())

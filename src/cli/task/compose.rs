@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 use std::{fs, iter};
 
 use super::args::Task;
@@ -30,7 +31,9 @@ pub(super) fn plan(
     let plan = Plan {
         id: password::generate().to_string(),
         words,
-        composed_at: reactor::wall_seconds().ceil() as u64,
+        composed_at: reactor::wall_clock()
+            .duration_since(UNIX_EPOCH)
+            .map_or(0, |it| it.as_secs() + 1),
         ..Plan::default()
     };
     let random = &mut || password::generate().to_string();

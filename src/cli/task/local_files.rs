@@ -11,9 +11,8 @@ use super::args::Task;
 use super::plan::{Files, Plan};
 use super::plans::{Inputs, backups, notifications, replace};
 use crate::config::read_file;
-use crate::host::Document;
 use crate::host::file::{self, Ownership};
-use crate::host::paths::TASKS_DIRECTORY;
+use crate::host::{Document, task_file};
 
 fn text(path: &Path) -> Result<String, String> {
     Ok(read_file(path)?.text.to_string())
@@ -108,12 +107,7 @@ pub(super) fn packages(directory: &Path) -> Result<Files, String> {
 
 /// Returns the plan of this server's unfinished task.
 pub(super) fn unfinished_plan() -> Result<Option<Plan>, String> {
-    let tasks = fs::read_dir(TASKS_DIRECTORY)
-        .into_iter()
-        .flatten()
-        .flatten();
-    let mut tasks = tasks.filter(|it| !it.file_name().as_encoded_bytes().starts_with(b"."));
-    let json = tasks.find_map(|it| fs::read_to_string(it.path().join("plan.json")).ok());
+    let json = task_file("plan.json");
     json.as_deref().map(Plan::parse).transpose()
 }
 

@@ -8,7 +8,7 @@ step_prepare() { complete_dpkg; sh host/install.sh --prepare; }
 step_install() { complete_dpkg; sh host/install.sh; }
 
 # patronictl also succeeds if Patroni has refused.
-step_restart() { patronictl -c "$patroni" restart "$scope" "$host_name" --force | tee /dev/stderr | grep -q '^Success'; }
+step_restart() { patronictl -c "$patroni" restart "$scope" "$host_name" --force | tee -a /dev/stderr | grep -q '^Success'; }
 
 step_check_disk() {
     await_yes

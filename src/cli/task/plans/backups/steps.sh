@@ -81,7 +81,7 @@ step_back_up() {
 }
 
 step_schedule_backups() {
-    backrest info | tee /dev/stderr | grep -q 'status: ok' || refuse 'this server cannot read the backups'
+    backrest info | tee -a /dev/stderr | grep -q 'status: ok' || refuse 'this server cannot read the backups'
     systemctl enable --now pg-witness-backup.timer
     ! grep -qs nightly-backup /etc/cron.d/pgbackrest || rm -f /etc/cron.d/pgbackrest /usr/local/bin/nightly-backup
 }
@@ -93,7 +93,7 @@ step_copy_backup_settings() {
     install_packages pgbackrest curl
     install_settings
     install_file /etc/backup-heartbeat postgres 600
-    backrest info | tee /dev/stderr | grep -qE 'status: (ok|error \(no valid backups)' ||
+    backrest info | tee -a /dev/stderr | grep -qE 'status: (ok|error \(no valid backups)' ||
         refuse 'this server cannot read the backups. For a shared directory, see pg-witness help making-the-user-ids-equal'
     if [ -e backups/nightly-backup ]; then
         if command -v apt-get >/dev/null; then install_packages cron; else install_packages cronie; fi
