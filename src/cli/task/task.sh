@@ -34,6 +34,9 @@ sql() (
     as_postgres "$PGBIN/psql" -XAtqw -v ON_ERROR_STOP=1 -d postgres -c 'SET default_transaction_read_only = off' "$@"
 )
 
+# The key initialize has no seal, so the witness could put any text there.
+own_system_id() { sql -c 'SELECT system_identifier FROM pg_control_system()'; }
+
 is_standby() { [ "$(sql -c 'SELECT pg_is_in_recovery()')" = t ]; }
 
 is_primary() { [ "$(sql -c 'SELECT pg_is_in_recovery()')" = f ] && [ "$(pg-witness dcs get leader)" = "$host_name" ]; }

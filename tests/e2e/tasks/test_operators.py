@@ -2,6 +2,7 @@
 
 import re
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from framework.process import await_that
@@ -57,6 +58,14 @@ def test_printed_steps_perform_a_task_and_refuse_a_wrong_host_or_order(site):
     assert "first run the step stop-standby" in site.servers[0].attempt(steps[stop + 1][1]).stdout
     perform(site, steps[stop : stop + 1])
     assert "this server keeps its data" in site.servers[1].attempt(steps[stop + 2][1]).stdout
+    primary, standby = site.servers
+    with ThreadPoolExecutor() as pool:
+        attempt = pool.submit(primary.attempt, steps[stop + 1][1])
+        await_that(lambda: runs(primary, "--link"), 120, "pg_upgrade", every_s=0.01)
+        standby.run("systemctl start patroni")
+        assert "Patroni has been started on the standby" in attempt.result().stdout
+    assert "Version 17 is running again" in attempt.result().stdout
+    standby.run("systemctl stop patroni")
     perform(site, steps[stop + 1 :])
     site.assert_well()
 

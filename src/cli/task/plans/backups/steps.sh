@@ -41,7 +41,7 @@ step_check_repository() {
     backrest "$@" --output=json info > info.json
     case $(pg-witness config get info.json 0.status.code) in
         1) ;;
-        0 | 2) grep -qF "\"system-id\":$(pg-witness dcs get initialize)," info.json ||
+        0 | 2) grep -qF "\"system-id\":$(own_system_id)," info.json ||
             refuse "the repository has the backups of another database named $scope; choose another path" ;;
         *) refuse "pgBackRest cannot use the repository: $(backrest "$@" info)" ;;
     esac

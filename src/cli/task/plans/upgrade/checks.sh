@@ -19,7 +19,7 @@ step_check_upgrade() {
     load_variables
     {
         pg-witness env
-        echo "old_system_id=$(system_id) old_locks=$(sql -c 'SHOW max_locks_per_transaction')"
+        echo "old_system_id=$(own_system_id) old_locks=$(sql -c 'SHOW max_locks_per_transaction')"
     } > old.sh
     readlink "$PGDATA/pg_wal" > wal-directory || true
     load_old
