@@ -44,9 +44,7 @@ impl Members {
                 );
             }
             _ => {
-                return Err(
-                    "Patroni must be running on both servers; see pg-witness status".into(),
-                );
+                return Err("Patroni must be running on both servers".into());
             }
         }
         let admitted =

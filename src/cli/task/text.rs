@@ -89,7 +89,7 @@ pub(super) fn failure(step: &Step, host: Option<&Host>, error: &HostError) -> St
             format!("the step {name} has failed on {label}:\n{}", quoted(why))
         }
         HostError::NotHere => format!(
-            "no server is {}, which the step {name} needs; see pg-witness status.\n",
+            "no server is {}, which the step {name} needs. The status of a server shows the reason.\n",
             step.place
         ),
     }
