@@ -10,10 +10,12 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::clusters::RunningClusters;
 use super::service_manager::ServiceNotifier;
 use crate::api::notify::download::download;
+use crate::appliance::host;
 use crate::appliance::update::build::Fingerprint;
 use crate::appliance::update::refused::RefusedVersions;
 use crate::appliance::update::{self, Inbox, Release, SignedBinary, Version, patience};
 use crate::config::UpdateConfig;
+use crate::disk::Worker;
 use crate::driver::Driver;
 use crate::failover::safe_to_restart::{is_dark, is_paused, why_not_now};
 use crate::reactor::{self, Timer};
@@ -28,6 +30,23 @@ const QUIET_TIME: Duration = Duration::from_secs(300);
 /// The duration of the update lock, during which no other witness of a cluster may begin an update.
 /// Longer than a trial, including that of an OS image.
 const TURN_TIME: Duration = Duration::from_secs(1200);
+
+/// Makes the clusters write every entry while this binary is on trial, because the binary that a rollback starts may not
+/// know their positions: S32 (the resting witness). Must be called before they start.
+pub fn stay_awake_on_trial(worker: Worker) -> Option<smol::Task<()>> {
+    let is_tried = || Path::new(update::FOLDER).join(update::TRYING).exists();
+    // Only the offer remains during a prolonged trial.
+    let is_undecided = move || is_tried() || Inbox::new(update::FOLDER).complete().exists();
+    (host::is_board() && is_tried()).then(|| {
+        worker.forbid_rest(true);
+        reactor::spawn(async move {
+            while smol::unblock(is_undecided).await {
+                Timer::after(patience(LOOK_PAUSE)).await;
+            }
+            worker.forbid_rest(false);
+        })
+    })
+}
 
 /// While PID 1 has a pending update, reports whether it may be installed now.
 pub async fn permit(clusters: RunningClusters, pid1: Rc<ServiceNotifier>) {

@@ -1,7 +1,7 @@
 //! A cluster's folder: file names, the lock, and the folders inside it that hold state
 //! set aside. Moves whole files and reads none; only an older copy that was set aside is replaced.
 
-use std::fs::{File, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -13,6 +13,8 @@ use crate::util::limits::SET_ASIDE_MAX;
 pub(super) const SEGMENTS: [&str; 2] = ["log-a", "log-b"];
 /// Term and vote.
 pub(super) const HARD_STATE: &str = "hard-state";
+/// The positions of the resting sites.
+pub(super) const POSITIONS: &str = "positions";
 /// The ID of the boot in which a directory in RAM was last opened.
 pub(super) const BOOT: &str = "boot";
 const LOCK: &str = "lock";
@@ -47,17 +49,13 @@ pub fn is_in_use(dir: &Path) -> bool {
 
 /// Returns the ID of the process that was the last to lock the directory.
 pub fn user_of(dir: &Path) -> Option<i32> {
-    std::fs::read_to_string(dir.join(LOCK))
-        .ok()?
-        .trim()
-        .parse()
-        .ok()
+    fs::read_to_string(dir.join(LOCK)).ok()?.trim().parse().ok()
 }
 
 /// Returns `true` if version 0.10.0 or an earlier one was the last to lock the directory. Those versions write no line break
 /// after their process ID.
 pub fn was_downgraded(dir: &Path) -> bool {
-    let text = std::fs::read(dir.join(LOCK)).unwrap_or_default();
+    let text = fs::read(dir.join(LOCK)).unwrap_or_default();
     text.last().is_some_and(u8::is_ascii_digit)
 }
 
@@ -65,6 +63,23 @@ pub fn was_downgraded(dir: &Path) -> bool {
 pub fn has_state(directory: &Path) -> bool {
     let mut names = SEGMENTS.into_iter().chain([HARD_STATE]);
     names.any(|name| directory.join(name).exists())
+}
+
+/// Deletes our files and archives in the directory of a stopped cluster, and then the directory if it is empty.
+///
+/// # Errors
+/// The directory cannot be read, or a file cannot be deleted.
+pub fn remove_state(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        match entry.file_name().to_str().is_some_and(is_our_file) {
+            true if entry.file_type()?.is_dir() => fs::remove_dir_all(entry.path())?,
+            true => fs::remove_file(entry.path())?,
+            false => {}
+        }
+    }
+    let _ = fs::remove_dir(directory);
+    Ok(())
 }
 
 /// The parent of `dir`; `.` for a bare name.
@@ -133,7 +148,7 @@ pub(super) fn is_our_file(name: &str) -> bool {
     let mut files = records
         .iter()
         .chain(&SEGMENTS)
-        .chain(&[HARD_STATE, LOCK, BOOT]);
+        .chain(&[HARD_STATE, POSITIONS, LOCK, BOOT]);
     files.any(|ours| name == *ours) || is_set_aside(name)
 }
 

@@ -85,6 +85,14 @@ impl Storage for Faults {
         RealStorage.rename(from, to)
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        RealStorage.link(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        RealStorage.remove(path)
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         RealStorage.sync_dir(dir)
     }

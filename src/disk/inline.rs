@@ -8,9 +8,12 @@ use smol::channel::{Receiver, unbounded};
 
 use super::operation::ClusterFile;
 use super::storage::Storage;
-use super::worker::{Job, Jobs, OpenClusters, Worker, accept, is_dirty, release, sync, write};
+use super::worker::{
+    Job, Jobs, OpenClusters, Worker, accept, is_dirty, release, sync, sync_positions, write,
+    write_positions,
+};
 use super::{Faults, SimulatedDisk};
-use crate::reactor::Timer;
+use crate::reactor::{Instant, Timer, within};
 
 impl Worker {
     /// Creates a worker without a thread, on a simulated disk. The caller runs the
@@ -43,19 +46,31 @@ impl Worker {
 /// Runs jobs until the last handle is dropped.
 async fn work(inbox: Receiver<Job>, latency: impl AsyncFn()) {
     let mut clusters = OpenClusters::default();
-    while let Ok(job) = inbox.recv().await {
-        accept(&mut clusters, job);
-        loop {
+    loop {
+        let job = match clusters.positions.due() {
+            Some(due) => within(due.saturating_duration_since(Instant::now()), inbox.recv()).await,
+            None => Some(inbox.recv().await),
+        };
+        match job {
+            Some(Ok(job)) => accept(&mut clusters, job),
+            Some(Err(_)) => return,
+            None => {}
+        }
+        let mut is_busy = true;
+        while is_busy {
             while let Ok(job) = inbox.try_recv() {
                 accept(&mut clusters, job);
             }
-            if !write(&mut clusters, ClusterFile::Log) {
-                break;
-            }
+            is_busy = write(&mut clusters, ClusterFile::Log);
             pass_and_sync(&mut clusters, ClusterFile::Log, &latency).await;
             write(&mut clusters, ClusterFile::Hard);
             pass_and_sync(&mut clusters, ClusterFile::Hard, &latency).await;
             release(&mut clusters);
+            if write_positions(&mut clusters) {
+                latency().await;
+                sync_positions(&mut clusters);
+                is_busy = true;
+            }
         }
     }
 }

@@ -12,7 +12,7 @@ use super::format::{
 };
 use super::image::Image;
 use super::storage::Storage;
-use super::{Checkpoint, DiskError, StoredEntry};
+use super::{Checkpoint, DiskError, StoredEntry, positions};
 use crate::util::limits::DISK_SEGMENT_BYTES_MAX;
 
 /// Result of reading the files.
@@ -56,7 +56,10 @@ pub(super) struct SegmentLog {
 
 /// Reads a folder's state.
 pub(super) fn recover(storage: &dyn Storage, dir: &Path) -> Result<Found, DiskError> {
-    let hard = read_hard_state(storage, dir)?;
+    let mut hard = read_hard_state(storage, dir)?;
+    if let Some(state) = hard.latest.as_mut().and_then(|slot| slot.state.as_mut()) {
+        positions::resolve(storage, dir, state)?;
+    }
     let mut headers = Vec::new();
     for name in SEGMENTS {
         let path = dir.join(name);

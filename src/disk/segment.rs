@@ -10,6 +10,7 @@ use std::io;
 
 use super::format::{BLOCK, FrameBuilder, FrameHead, SegmentHeader, pad, place};
 use super::storage::{File, WRITE_BUFFER_BYTES_KEPT};
+use crate::util::limits::DISK_SEGMENT_BYTES;
 
 /// Bytes per write, a multiple of [`BLOCK`].
 const CHUNK: usize = 64 * BLOCK;
@@ -136,7 +137,7 @@ impl Segment {
         if end <= self.filled {
             return Ok(0);
         }
-        let ahead = (self.capacity / 16).min(CHUNK as u64);
+        let ahead = (self.capacity / 16).clamp(DISK_SEGMENT_BYTES, CHUNK as u64);
         let beyond = end.saturating_add(ahead).next_multiple_of(BLOCK as u64);
         self.fill(beyond.min(self.capacity))
     }

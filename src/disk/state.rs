@@ -34,6 +34,19 @@ pub struct HardState {
     pub diverged: Option<Diverged>,
     /// What peers showed this member before it became a voter.
     pub peer_evidence: PeerEvidence,
+    /// Set while the log on disk may lack entries that this member has acknowledged.
+    pub rest: Option<Rest>,
+}
+
+/// How far the entries reach that a resting witness has acknowledged without writing them: S32 (the resting
+/// witness). A quorum of other disks has them all.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rest {
+    /// Up to the position that the file `positions` has under this key. Opening the directory replaces this
+    /// by [`Rest::Behind`], or makes the member recovering if there is no such position.
+    Resting(u64),
+    /// Up to this entry.
+    Behind(EntryId),
 }
 
 impl HardState {
@@ -47,6 +60,7 @@ impl HardState {
             voter_status: VoterStatus::Recovering,
             diverged: None,
             peer_evidence: PeerEvidence::default(),
+            rest: None,
         }
     }
 }

@@ -52,7 +52,15 @@ impl Stats {
         self
     }
 
-    pub(super) fn count_today(&mut self, day: u64, written: u64) {
+    pub(super) fn count_sync(&mut self, elapsed: Duration) {
+        self.syncs += 1;
+        self.sync_last = elapsed;
+        self.sync_max = self.sync_max.max(elapsed);
+        self.sync_times.add(elapsed);
+    }
+
+    pub(super) fn count_written(&mut self, day: u64, written: u64) {
+        self.bytes_written = self.bytes_written.saturating_add(written);
         if written > 0 && self.day != day {
             (self.day, self.day_bytes) = (day, 0);
         }

@@ -36,6 +36,10 @@ pub(super) trait Storage: Send + Sync {
     fn open(&self, path: &Path, create: bool) -> io::Result<Box<dyn File>>;
     /// Renames a file or folder.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+    /// Gives a file a further name.
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()>;
+    /// Removes one name of a file.
+    fn remove(&self, path: &Path) -> io::Result<()>;
     /// Makes created, renamed and removed names in a folder durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Locks the lock file for this process until the guard is dropped.
@@ -155,6 +159,14 @@ impl Storage for RealStorage {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to)
+    }
+
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::hard_link(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        fs::remove_file(path)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

@@ -18,6 +18,8 @@ pub(super) struct WriteLatency {
     unfinished: usize,
     /// When the first of them was asked for, or the one before it has ended.
     since: Option<Instant>,
+    /// The time by which the disk thread must begin to write a position that it has been given.
+    position_due: Option<Instant>,
     /// The longest that has ended since [`Self::take_longest`].
     longest: Duration,
     /// The duration of the last completed write.
@@ -34,6 +36,17 @@ impl WriteLatency {
         self.since.get_or_insert(now);
     }
 
+    /// Records that a position must be written from `due` on, even if another write blocks the disk thread.
+    pub(super) fn expect_position(&mut self, due: Instant) {
+        self.position_due.get_or_insert(due);
+    }
+
+    /// Records that the write of the position has begun.
+    pub(super) fn begin_position(&mut self, now: Instant) {
+        self.position_due = None;
+        self.begin(now);
+    }
+
     /// So many have ended together.
     pub(super) fn end(&mut self, writes: usize, now: Instant) {
         let took = self.waiting(now);
@@ -48,9 +61,16 @@ impl WriteLatency {
         self.since = (self.unfinished > 0).then_some(now);
     }
 
+    /// Records that all writes have failed.
+    pub(super) fn end_all(&mut self, now: Instant) {
+        self.end(usize::MAX, now);
+        self.position_due = None;
+    }
+
     /// For how long the one under way has not ended; zero without one.
     pub(super) fn waiting(&self, now: Instant) -> Duration {
-        now.saturating_duration_since(self.since.unwrap_or(now))
+        let since = self.since.into_iter().chain(self.position_due).min();
+        now.saturating_duration_since(since.unwrap_or(now))
     }
 
     /// The longest since this was asked last, the one under way included.

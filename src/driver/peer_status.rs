@@ -46,9 +46,9 @@ impl Driver {
         let reply = reply.map(|status| {
             self.tell(|it| it.note_peer_certificates(peer, status.certificates.as_deref()));
             self.tell(|it| it.compare_groups(peer, &status));
+            self.tell(|it| it.note_least_delivery(peer, &status));
             self.tell(|it| it.note_latencies(peer, asked, status.latencies));
             self.tell(|it| it.note_password_report(peer, status.password));
-            self.tell(|it| it.note_takes_batches(peer, status.takes_batches));
             status.reply
         });
         self.tell(|it| it.record_request_result(peer, asked, reply.as_ref().err()));

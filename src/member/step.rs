@@ -80,6 +80,7 @@ impl Member {
             MemberEvent::Settled(receipt, is_appended) => self.settle(receipt, is_appended),
             MemberEvent::Changed => {
                 self.resume_links();
+                self.review_rest();
                 self.watch_members();
                 self.propose_deferred();
                 self.continue_transfer();
@@ -181,6 +182,7 @@ impl Member {
             }
             Message::TimeoutNow { term } => self.on_timeout_now(peer, term),
             Message::TakingOver { term } => self.on_taking_over(term),
+            Message::Pause => self.on_pause(peer),
             Message::Keepalive | Message::Unknown => {}
         }
     }

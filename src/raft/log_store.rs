@@ -1,5 +1,6 @@
 //! openraft's log storage, backed by `LocalState`. Appended entries enter the in-memory log
-//! immediately, are written to disk in order, and are reported as flushed once they are durable.
+//! immediately, are written to disk in order, and are reported as flushed once they are durable, here or
+//! on a quorum of other disks: S32 (the resting witness).
 //!
 //! A storage error stops openraft permanently. The member then starts a new instance from the state
 //! on disk: S14 (engine rebuild).
@@ -15,7 +16,7 @@ use pysyncobj::ids::{Entry, LogIndex};
 use pysyncobj::message::ApplyOutcome;
 
 use super::follower::VoteView;
-use super::local_state::Shared;
+use super::local_state::{Shared, rest};
 use super::log::id_of;
 use super::types::{
     LogId, Payload, RaftLogEntry, TypeConfig, Vote, epoch_id, log_id, log_index, raft_index,
@@ -194,7 +195,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             // Wake the replication task before replying to the proposers. It then runs before the
             // sockets are written, so a proposer receives its reply and the new entry together.
             local.notify();
-            let mut stored = Vec::new();
+            let (before, mut stored) = (local.log.last().index, Vec::new());
             for entry in entries {
                 let id = epoch_id(&entry.log_id);
                 let payload = entry.payload;
@@ -218,18 +219,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 }
                 stored.push(entry);
             }
-            let commit = local.log.commit();
-            let appended = local.disk.append(stored, commit);
-            // Waiting for the checkpoint alone suffices: it completes after the log append, and
-            // fails if the append fails.
-            let flushed = if local.disk.wants_checkpoint() {
-                let (checkpoint, tail) = local.checkpoint();
-                local.disk.checkpoint(checkpoint, tail, commit)
-            } else {
-                appended
-            };
-            local.writes_pending = local.writes_pending.saturating_add(1);
-            flushed
+            (!local.leaves_unwritten(before)).then(|| {
+                local.writes_pending = local.writes_pending.saturating_add(1);
+                local.write(stored)
+            })
+        };
+        rest::prepare(&self.0);
+        let Some(flushed) = flushed else {
+            renew_reservation(&self.0);
+            callback.io_completed(Ok(()));
+            return Ok(());
         };
         let shared = self.0.clone();
         reactor::spawn(async move {

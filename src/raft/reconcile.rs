@@ -4,7 +4,7 @@
 //!
 //! The quarantine enforces S2 (committed entries are permanent). It ends automatically when the
 //! leader proves that it has all our committed entries: S15 (recoverable state). A divergence also
-//! ends when the leader keeps committing without us for a grace period: S13 (stale logs).
+//! ends when the leader keeps committing without us for a grace period, or has outvoted a server: S13 (stale logs).
 //!
 //! Commands are compared as well as index and term, because diverged logs may have reused a term.
 //! To make the leader resend earlier entries, we send a reset reply. A reset only rewinds the
@@ -48,6 +48,12 @@ impl GracePeriod {
         let is_long = now.saturating_duration_since(since) >= limits::DIVERGED_GRACE_PERIOD;
         is_long && commit > before.max(log.last().index)
     }
+}
+
+/// Returns `true` if the leader of `term` has committed `prev`, an entry of its own term, and our log ends in an
+/// earlier term. If terms are never reused, no later leader can then have our conflicting entries.
+pub fn is_outvoted(log: &impl LocalLog, term: Term, prev: EntryId, commit: LogIndex) -> bool {
+    prev.term == term && prev.index <= commit && log.last().term.term < term
 }
 
 /// The result of comparing a leader's message with our committed entries.

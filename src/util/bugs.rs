@@ -84,6 +84,12 @@ bugs! {
     MissedSnapshotForgotten = "missed-snapshot-forgotten",
     /// The witness keeps getting batches although a commit waits for it (S32).
     BatchDelaysCommit = "batch-delays-commit",
+    /// A resting witness acknowledges an uncommitted entry without writing it (S32).
+    RestsOnNeededEntry = "rests-on-needed-entry",
+    /// After a crash, a witness helps to elect a leader that lacks its position (S32).
+    PositionIgnored = "position-ignored",
+    /// A resting witness whose position is lost restarts as a voter (S32).
+    MissingPositionIgnored = "missing-position-ignored",
     /// An address remains the leader's after a different member has replied there (S3).
     MisidentifiedLeaderKept = "misidentified-leader-kept",
     /// An outgoing connection is trusted although the peer reports us as disconnected (S3).

@@ -6,7 +6,7 @@ import time
 from statistics import median
 
 import pytest
-from bench.test_site_capacity import COUNTS, hosts_of_sites, start
+from bench.test_site_capacity import SITES, hosts_of_sites, start
 from bench.test_witness_footprint import number_in
 from framework.patroni.host import STORE_DIR
 from framework.patroni.options import LIGHT
@@ -144,13 +144,13 @@ class Timings:
 
 @pytest.mark.benchmark
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("count", COUNTS)
+@pytest.mark.parametrize("count", (1, SITES))
 def test_on_a_witness(count, tmp_path, speed_limit):
     with hosts_of_sites(tmp_path) as (witness, servers):
         for site in (f"site{number + 1}" for number in range(count)):
             witness.host.shell(f"mkdir -m 700 {STORE_DIR}/{site}")
             (witness.data / site / "history").write_bytes(full_history(site))
-        start(witness, servers, count, tmp_path)
+        start(witness, servers, count)
         assert witness.get("history.txt").count("pg2 -> pg1") == count * limit("FAILOVERS_MAX") // 2
 
         timings, member = Timings(witness), f"{witness.machine.address}:{FIRST_PORT + 1}"
@@ -171,7 +171,7 @@ def test_on_a_witness(count, tmp_path, speed_limit):
 @pytest.mark.timeout(900)
 def test_on_the_largest_witness_whose_status_asks_all_members(tmp_path, speed_limit):
     with hosts_of_sites(tmp_path) as (witness, servers):
-        start(witness, servers, limit("REFRESHED_CLUSTERS_MAX"), tmp_path)
+        start(witness, servers, limit("REFRESHED_CLUSTERS_MAX"))
         timings = Timings(witness)
         timings.inject("all sites cut off", lambda: servers.machine.isolate("drop"))
     timings.check(speed_limit)

@@ -3,6 +3,7 @@
 import os
 import random
 import re
+from collections.abc import Callable
 from contextlib import nullcontext
 from statistics import median
 
@@ -45,13 +46,14 @@ def set_round_trip(s: Cluster, ms: int) -> None:
     s.witness.machine.move_away(ms, 0, s.folder / "link.log")
 
 
-def cut_power(s: Cluster) -> float:
+def cut_power(s: Cluster, meanwhile: Callable[[], object] = lambda: None) -> float:
     """Returns the seconds from a power cut of the primary to the next commit through HAProxy."""
     # The fault comes at any moment of Patroni's loop.
     s.proxied.await_writes(random.randint(1, 10))
     old = s.await_well()
     with faults.POWER_CUT(s, old):
         failed = s.steps[-1][0]
+        meanwhile()
         return round(first_commit(s.proxied, s.other(old), failed) - failed, 1)
 
 

@@ -93,14 +93,14 @@ def test_witness_footprint_with_shorter_timers(record_property) -> None:
     tuned = measure("rust", TUNED)
     for row in (DISK, TRAFFIC):
         record_property(row, round(tuned[row], 1))
-    stated = number_in("src/manual/failover.md", r"writes (\d+) MB an hour")
-    assert tuned[DISK] == pytest.approx(stated, rel=TOLERANCE)
+        assert tuned[row] == pytest.approx(published(row), rel=TOLERANCE), row
 
 
 def test_recommended_card_lasts_five_years() -> None:
     page = "src/manual/appliance.md"
     endured_mb = 1e3 * number_in(page, r"card of at least (\d+) GB") * CARD_CYCLES / CARD_AMPLIFICATION
-    assert 5 <= number_in(page, r"estimated (\d+) years") == endured_mb // (published(DISK) * 24 * 365)
+    hourly_mb = number_in("src/manual/many-sites.md", r"\| one healthy site \| ([\d.]+) ")
+    assert 5 <= number_in(page, r"estimated (\d+) years") == endured_mb // (hourly_mb * 24 * 365)
 
 
 def test_monthly_traffic_follows_from_the_measurement() -> None:

@@ -13,8 +13,8 @@ def slow_syncs(process: Process, sync_s: float) -> Iterator[Callable[[], int]]:
     require_tracing(process.pid)
     log = process.log.with_name("strace")
     log.unlink(missing_ok=True)
-    strace = Process(["strace", "-f", "-p", process.pid, "-e", "trace=fdatasync",
-                      "-e", f"inject=fdatasync:delay_exit={round(sync_s * 1e6)}"], log)
+    strace = Process(["strace", "-f", "-p", process.pid, "-e", "trace=fdatasync,syncfs",
+                      "-e", f"inject=fdatasync,syncfs:delay_exit={round(sync_s * 1e6)}"], log)
     try:
         await_that(lambda: "attached" in log.read_text(), 10, log.read_text)
         yield lambda: log.read_text().count("DELAYED")

@@ -148,6 +148,7 @@ const IMPURE: &[&str] = &[
     "src/probe/sync_check/task.rs",
     "src/probe/write_check/task.rs",
     "src/raft/engine/",
+    "src/raft/local_state/rest/prepare.rs",
     "src/raft/log_store.rs",
     "src/raft/network.rs",
     "src/raft/runtime/",

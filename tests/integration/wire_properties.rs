@@ -130,6 +130,7 @@ fn message() -> impl Strategy<Value = Message> {
         }),
         term().prop_map(|term| Message::TimeoutNow { term }),
         term().prop_map(|term| Message::TakingOver { term }),
+        Just(Message::Pause),
         Just(Message::Keepalive),
     ]
 }

@@ -33,6 +33,7 @@
 //! | `ha` | Patronis that decide who is the primary, where the witness's answer is tried |
 //! | `sync_pair` | Patronis in synchronous mode with fast failover, and the rule that no commit is lost |
 //! | `oracle` | the rules that must hold |
+//! | `positions` | damages the file of a resting witness |
 //! | `promises` | compares what a witness finds after a crash with what it had promised |
 //! | `incidents` | what PySyncObj nodes did by which acknowledged writes can be lost |
 //! | `journal` | the log |
@@ -79,6 +80,7 @@ mod linearizability;
 mod node;
 mod oracle;
 mod patroni;
+mod positions;
 mod promises;
 mod pysyncobj;
 mod pysyncobj_model;

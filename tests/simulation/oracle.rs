@@ -73,7 +73,7 @@ pub struct Oracle {
     committed: BTreeMap<String, (i64, i64)>,
     /// The index and term of the last observed commit of each term's leader, since the cluster last
     /// settled.
-    completed: BTreeMap<u64, (i64, i64)>,
+    pub completed: BTreeMap<u64, (i64, i64)>,
     /// Terms that may have two leaders, because a PySyncObj node voted twice in them or reverted to
     /// them.
     twice: BTreeSet<u64>,

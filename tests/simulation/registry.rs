@@ -36,6 +36,8 @@ pub struct Registry {
     pub pair: Rc<SyncPair>,
     /// Whether the clients of the stores enable stall failover.
     pub has_stall_failover: Cell<bool>,
+    /// Whether the witness process has another resting site.
+    pub has_resting_neighbour: Cell<bool>,
     /// The key of the cluster's password; none: it has no password.
     keys: Vec<Arc<Key>>,
     /// The hosts that may have lost state since the cluster last settled.

@@ -180,7 +180,7 @@ fn recovery_survives_a_kill_at_each_call_to_the_disk() {
 /// S18
 #[test]
 fn witness_catches_up_over_a_slow_link() {
-    play(Script::ThinLine, [0], |_| {});
+    play(Script::ThinLine, [18], |_| {});
 }
 
 /// E11
@@ -198,7 +198,19 @@ fn witness_returns_the_leadership_to_the_primarys_member() {
 /// S32: the other server loses its power, and the Raft leader does.
 #[test]
 fn batches_are_few_and_delay_no_commit() {
-    play(Script::Batches, [0, 3], |_| {});
+    play(Script::Batches, [8, 19], |_| {});
+}
+
+/// S32: the server that returns is reverted or lagging, and in the last row the position is missing.
+#[test]
+fn crash_of_a_resting_witness_loses_no_commit() {
+    play(Script::RestingWitnessCrashes, [0, 2, 8], |_| {});
+}
+
+/// S13
+#[test]
+fn intact_server_rejoins_after_the_other_was_reverted() {
+    play(Script::IntactServerReturns, [0], |_| {});
 }
 
 /// The longest scripts, and further rows of the others, for `tests/run --long`.

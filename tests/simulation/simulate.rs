@@ -22,6 +22,7 @@ mod linearizability;
 mod node;
 mod oracle;
 mod patroni;
+mod positions;
 mod promises;
 mod pysyncobj;
 mod registry;

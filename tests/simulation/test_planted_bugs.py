@@ -87,6 +87,9 @@ SIMULATIONS = {
     "mark-ignored": ["--script=server-returns"],
     "memory-acknowledges": ["--script=store-without-disk"],
     "batch-delays-commit": ["--script=batches"],
+    "rests-on-needed-entry": ["--script=resting-witness-crashes"],
+    "position-ignored": ["--script=resting-witness-crashes"],
+    "missing-position-ignored": ["--script=resting-witness-crashes"],
     "old-member-admitted": ["--script=forced-recovery"],
     "recovery-keeps-sync": ["--script=forced-recovery"],
 }

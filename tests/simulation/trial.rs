@@ -111,6 +111,8 @@ impl Plan {
                     | ReplayLags
                     | MarkedPrimaryFalters
                     | ServerReturns
+                    | RestingWitnessCrashes
+                    | IntactServerReturns
                     | SyncCheckFails
                     | PrimaryIsHealthy
                     | PrimaryCannotConnect

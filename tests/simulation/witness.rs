@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::net::IpAddr;
+use std::path::Path;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use pg_witness::config::{
     Bind, Bootstrap, ClusterConfig, Commands, Election, Etcd3Config, PlacementConfig,
     RepairRequest, Timing, VotePolicy,
 };
-use pg_witness::disk::{self, SimulatedDisk, VoterStatus, Worker};
+use pg_witness::disk::{self, Disk, SimulatedDisk, VoterStatus, Worker};
 use pg_witness::driver::{Driver, offline};
 use pg_witness::interventions::Interventions;
 use pg_witness::probe::Prober;
@@ -17,6 +18,7 @@ use pg_witness::reactor::simulated::nodes::Processes;
 use pg_witness::reactor::{self, Timer, simulated};
 use pysyncobj::Value;
 use pysyncobj::address::Address;
+use pysyncobj::ids::{EntryId, LogIndex, Term};
 
 use crate::contender::Contender;
 use crate::gateway::Gateway;
@@ -275,6 +277,20 @@ impl Cluster {
     }
 }
 
+/// Advances a position as another resting site would, so that the file of positions is shared (S32).
+async fn rest_as_neighbour(worker: Worker) -> Option<()> {
+    let opened = Disk::open_readable(Path::new("/data/neighbour"), &worker, |_| Ok(()));
+    let (disk, _) = opened.await.ok()?;
+    disk.add_position().1.await.ok()?;
+    let (mut index, term) = (LogIndex::FIRST, Term::ZERO);
+    while disk.failure().is_none() {
+        Timer::after(Duration::from_millis(2_070)).await;
+        index = index.next();
+        disk.note_position(EntryId { index, term });
+    }
+    None
+}
+
 impl Node for Witness {
     fn name(&self) -> &str {
         &self.cluster.config.name
@@ -291,11 +307,16 @@ impl Node for Witness {
     fn start(&self, nodes: &mut Processes) {
         let disk = self.disk.clone();
         let clusters: Vec<Rc<Cluster>> = self.clusters().cloned().collect();
+        let has_neighbour = self.cluster.registry.has_resting_neighbour.get()
+            && self.cluster.config.etcd3.is_none();
         nodes
             .spawn(self.host(), async move {
                 let (worker, work) = Worker::simulated(disk);
                 for cluster in clusters {
                     reactor::spawn(cluster.run(worker.clone())).detach();
+                }
+                if has_neighbour {
+                    reactor::spawn(rest_as_neighbour(worker)).detach();
                 }
                 work.await;
             })
@@ -319,7 +340,7 @@ impl Node for Witness {
                 replica.log.last().term.term.get(),
                 replica.log.last().index.get(),
             ),
-            durable: replica.writes_pending == 0,
+            durable: replica.writes_pending == 0 && replica.disk.waiting().is_zero(),
             store: stored
                 .filter_map(|(key, stored)| Some((text(key)?, text(stored.get("value")?)?)))
                 .collect(),

@@ -123,6 +123,8 @@ impl World {
             oracle: Oracle::default(),
         };
         if world.plan.script.is_none() {
+            let has_neighbour = world.kind == Kind::Stores && world.plan.seed % 4 == 3;
+            world.registry.has_resting_neighbour.set(has_neighbour);
             world.start_client();
             world.start_patronis();
             world.registry.record.is_on.set(true);

@@ -10,7 +10,7 @@
 //! | [`receipt::FILE`] | the response to the upload | PID 1; the witness relays it to `update push` |
 //! | [`WANTED`] | the version that is waiting | PID 1; the witness replies [`PERMITTED`] or [`WAITS`] |
 //! | [`LEFT_OUT`] | the clusters that are dark or paused | the witness; PID 1 needs no proof from them |
-//! | `/data/update/trying` | the [`build`] on trial | PID 1, which refuses that build if the file exists at boot |
+//! | `/data/update/trying` | the [`build`] on trial | PID 1, which refuses that build if the file exists at boot; the witness does not rest |
 //! | `/data/update/kept` | the installed binary | PID 1, which verifies and runs it at each boot |
 //! | `/data/update/refused` | the [`refused`] builds | PID 1; the witness does not download them |
 //! | `/data/update/left` | an outdated [`build`] on the boot partition | PID 1, which reports its refusal only once |
@@ -55,6 +55,9 @@ pub const SYSTEM: &str = "/run/appliance/system";
 
 /// The file with the names of the clusters that a trial leaves out, one on each line.
 pub const LEFT_OUT: &str = "/data/update/left-out";
+
+/// The name of the file in [`FOLDER`] with the build on trial.
+pub const TRYING: &str = "trying";
 
 /// A file that each supported PID 1 creates.
 pub const SUPPORTED: &str = "/run/appliance/leaves-out";

@@ -19,7 +19,11 @@ use super::format::{BLOCK, FrameBuilder, FrameHead, HardSlot, SegmentHeader, pla
 use super::segment::Segment;
 use super::storage::{File, Storage};
 use super::{Checkpoint, DiskError, HardState, StoredEntry};
-use crate::util::limits::{DISK_FRAME_BYTES_MAX, DISK_ROUND_BYTES, DISK_SEGMENT_BYTES_MAX};
+use crate::reactor::Instant;
+use crate::util::limits::{
+    DISK_FRAME_BYTES_MAX, DISK_ROUND_BYTES, DISK_SEGMENT_BUSY_TIME, DISK_SEGMENT_BYTES_MAX,
+    DISK_SEGMENT_GROWTH_MAX,
+};
 
 /// Largest body of a checkpoint: with its header it must fit one frame.
 const CHECKPOINT_BYTES_MAX: u64 = (DISK_FRAME_BYTES_MAX - (1 << 10)) as u64;
@@ -29,7 +33,7 @@ const CHECKPOINT_BYTES_MAX: u64 = (DISK_FRAME_BYTES_MAX - (1 << 10)) as u64;
 /// durable hard state, and each write of the hard state the last durable frame.
 pub(super) struct Cluster {
     dir: PathBuf,
-    nonces: Arc<dyn Storage>,
+    storage: Arc<dyn Storage>,
     live: Segment,
     live_path: PathBuf,
     /// None before the first segment.
@@ -56,7 +60,10 @@ pub(super) struct Cluster {
     commit_written: u64,
     /// A checkpoint is due above this many used bytes.
     threshold: u64,
+    /// The unit in which segments are reserved.
     segment_bytes: u64,
+    /// When the live segment was begun.
+    begun_at: Instant,
     /// Bytes written since the last [`Cluster::take_written`].
     written: u64,
     _lock: Box<dyn Send>,
@@ -85,6 +92,18 @@ impl Cluster {
         self.note_commit(commit);
         let len = self.staged.frame_len() as u64;
         within_cap("an append", len, DISK_FRAME_BYTES_MAX as u64)
+    }
+
+    /// Stages a checkpoint for the next frame. It replaces the whole log.
+    pub(super) fn stage_checkpoint(&mut self, checkpoint: &Checkpoint) {
+        self.staged.checkpoint(checkpoint);
+        self.covered = Some(checkpoint.last.1.index);
+        self.last = self.covered;
+    }
+
+    /// Returns the directory and its storage.
+    pub(super) fn place(&self) -> (PathBuf, Arc<dyn Storage>) {
+        (self.dir.clone(), Arc::clone(&self.storage))
     }
 
     /// Stages a truncation for the next frame.
@@ -262,6 +281,10 @@ impl Cluster {
         } else {
             self.commit.max(commit.get())
         };
+        if !replaces && self.begun_at.elapsed() < DISK_SEGMENT_BUSY_TIME {
+            let most = self.storage.segment_bytes() * DISK_SEGMENT_GROWTH_MAX;
+            self.segment_bytes = most.min(self.segment_bytes * 2);
+        }
         self.next_segment(Some(checkpoint), tail, commit)
     }
 
@@ -278,7 +301,7 @@ impl Cluster {
         within_cap("a checkpoint", checkpoint_len, CHECKPOINT_BYTES_MAX)?;
         self.staged = FrameBuilder::default();
         self.write_first_frames(FirstFrames::new(checkpoint, tail))?;
-        self.commit_written = self.commit;
+        (self.commit_written, self.begun_at) = (self.commit, Instant::now());
         self.reserve_for(checkpoint_len)
     }
 
@@ -289,7 +312,7 @@ impl Cluster {
         let head = self.head();
         let header = SegmentHeader {
             generation: self.generation.saturating_add(1),
-            nonce: self.nonces.nonce(),
+            nonce: self.storage.nonce(),
             first_seq: head.seq,
             live: true,
         };

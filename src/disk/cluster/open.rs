@@ -19,6 +19,7 @@ use crate::disk::recover::{Found, RecoveredState, SegmentLog, recover};
 use crate::disk::segment::Segment;
 use crate::disk::storage::{File, Storage};
 use crate::disk::{Condition, DiskError, HardState, ReadableBy, Recovered};
+use crate::reactor::Instant;
 
 impl Cluster {
     /// Opens a folder: reads it, sets damaged state aside, and begins a new segment
@@ -90,7 +91,7 @@ impl Cluster {
         }
         Ok(Self {
             dir: dir.to_path_buf(),
-            nonces: Arc::clone(storage),
+            storage: Arc::clone(storage),
             live,
             live_path,
             live_header: state.map(|s| s.header),
@@ -109,6 +110,7 @@ impl Cluster {
             commit_written: 0,
             threshold: 0,
             segment_bytes,
+            begun_at: Instant::now(),
             written,
             _lock: lock,
         })

@@ -1,11 +1,15 @@
 //! Encoding of the hard-state slots: term, vote, and why this member may not vote. A
 //! slot is one block with the same preamble as all headers (`format`).
+//!
+//! With a [`Rest`], the slot says that the member is recovering, and a trailer after it has the true status.
+//! Version 0.10.0 neither reads the trailer nor writes it back, so it never votes with a log that lacks
+//! acknowledged entries: S32 (the resting witness).
 
 use pysyncobj::address::Address;
 use pysyncobj::ids::{LogIndex, Term};
 
-use super::{BLOCK, FORMAT_FIRST, FORMAT_WRITTEN, Read, Reader, sealed, size, unseal};
-use crate::disk::{Diverged, HardState, MembersAnswer, PeerEvidence, VoterStatus};
+use super::{BLOCK, FORMAT_FIRST, FORMAT_WRITTEN, Read, Reader, sealed, size, trailer, unseal};
+use crate::disk::{Diverged, HardState, MembersAnswer, PeerEvidence, Rest, VoterStatus};
 
 const HARD_MAGIC: &[u8; 8] = b"pgwitVOT";
 /// Tag of the field for [`Diverged`].
@@ -32,25 +36,70 @@ impl HardSlot {
         let mut body = Vec::with_capacity(BLOCK);
         body.extend(self.seq.to_le_bytes());
         body.extend(self.log_seq.to_le_bytes());
-        let format = match &self.state {
-            Some(state) => put_hard_state(&mut body, state),
-            None => FORMAT_FIRST,
+        let (format, rest) = match &self.state {
+            Some(state) => (put_hard_state(&mut body, state), encode_rest(state)),
+            None => (FORMAT_FIRST, Vec::new()),
         };
-        sealed(HARD_MAGIC, format, &body)
+        sealed(HARD_MAGIC, format, &body, &rest)
     }
 
     /// Reads a slot.
     pub(in crate::disk) fn decode(bytes: &[u8]) -> Read<Self> {
         unseal(HARD_MAGIC, bytes, |r| {
+            let (seq, log_seq) = (r.u64()?, r.u64()?);
+            let mut state = match r.0 {
+                [] => None,
+                _ => Some(hard_state(r)?),
+            };
+            if let (Some(state), Some((status, rest))) = (&mut state, rest(bytes)) {
+                (state.voter_status, state.rest) = (status, Some(rest));
+            }
             Some(Self {
-                seq: r.u64()?,
-                log_seq: r.u64()?,
-                state: match r.0 {
-                    [] => None,
-                    _ => Some(hard_state(r)?),
-                },
+                seq,
+                log_seq,
+                state,
             })
         })
+    }
+}
+
+/// Returns the trailer: the status (u8), then the key (u64) or the entry (two u64). It is empty without a rest.
+fn encode_rest(state: &HardState) -> Vec<u8> {
+    let numbers: &[u64] = match state.rest {
+        None => return Vec::new(),
+        Some(Rest::Resting(key)) => &[key],
+        Some(Rest::Behind(id)) => &[id.index.get(), id.term.get()],
+    };
+    let mut bytes = vec![status_byte(state.voter_status)];
+    bytes.extend(numbers.iter().flat_map(|it| it.to_le_bytes()));
+    bytes
+}
+
+fn rest(block: &[u8]) -> Option<(VoterStatus, Rest)> {
+    let mut r = Reader(trailer(block)?);
+    let status = voter_status(r.u8()?)?;
+    Some(match r.0.len() {
+        8 => (status, Rest::Resting(r.u64()?)),
+        _ => (status, Rest::Behind(r.entry_id()?)),
+    })
+}
+
+const fn status_byte(status: VoterStatus) -> u8 {
+    match status {
+        VoterStatus::Voter => 0,
+        VoterStatus::Recovering => 1,
+        VoterStatus::Orphaned => 3,
+    }
+}
+
+const fn voter_status(byte: u8) -> Option<VoterStatus> {
+    match byte {
+        0 => Some(VoterStatus::Voter),
+        // Format 1 wrote 2 for an orphaned member without saying whether it had
+        // been a voter: it must prove that again (S7).
+        1 | 2 => Some(VoterStatus::Recovering),
+        3 => Some(VoterStatus::Orphaned),
+        _ => None,
     }
 }
 
@@ -62,11 +111,10 @@ fn put_hard_state(body: &mut Vec<u8>, state: &HardState) -> u32 {
     body.extend(state.epoch.to_le_bytes());
     body.extend(state.term.get().to_le_bytes());
     body.push(u8::from(state.committed));
-    body.push(match state.voter_status {
-        VoterStatus::Voter => 0,
-        VoterStatus::Recovering => 1,
-        VoterStatus::Orphaned => 3,
-    });
+    body.push(status_byte(match state.rest {
+        Some(_) => VoterStatus::Recovering,
+        None => state.voter_status,
+    }));
     let vote = state.voted_for.as_ref().map_or("", Address::as_str);
     body.extend(size(vote.len()).to_le_bytes());
     body.extend(vote.as_bytes());
@@ -99,20 +147,14 @@ fn hard_state(r: &mut Reader<'_>) -> Option<HardState> {
         epoch: r.u32()?,
         term: Term::new(r.u64()?)?,
         committed: r.u8()? == 1,
-        voter_status: match r.u8()? {
-            0 => VoterStatus::Voter,
-            // Format 1 wrote 2 for an orphaned member without saying whether it had
-            // been a voter: it must prove that again (S7).
-            1 | 2 => VoterStatus::Recovering,
-            3 => VoterStatus::Orphaned,
-            _ => return None,
-        },
+        voter_status: voter_status(r.u8()?)?,
         voted_for: match r.sized()? {
             [] => None,
             text => Some(std::str::from_utf8(text).ok()?.parse().ok()?),
         },
         diverged: None,
         peer_evidence: PeerEvidence::default(),
+        rest: None,
     };
     while !r.0.is_empty() {
         let tag = r.u8()?;

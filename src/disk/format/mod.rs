@@ -1,11 +1,13 @@
 //! Encoding of the files: segment headers and small records; in `frame`, frames with the records
-//! of the log; in `hard_state`, the slots of the hard state. No I/O.
+//! of the log; in `hard_state`, the slots of the hard state; in `positions`, the blocks that resting
+//! sites share. No I/O.
 //!
 //! All numbers are little-endian. Every file begins with a preamble that is the same in
 //! all versions: magic, format version, CRC-32C of both.
 
 mod frame;
 mod hard_state;
+mod positions;
 
 use crc::{CRC_32_ISCSI, Crc};
 use pysyncobj::ids::{EntryId, LogIndex, Term};
@@ -14,6 +16,7 @@ pub(super) use self::frame::{
     Frame, FrameBuilder, FrameHead, Record, find_frame, frame_at, frame_claim, place, records,
 };
 pub(super) use self::hard_state::HardSlot;
+pub(super) use self::positions::{POSITIONS_MAX, PositionBlock};
 
 /// The newest format that this version reads.
 pub const FORMAT: u32 = 2;
@@ -79,7 +82,7 @@ impl SegmentHeader {
         body.extend(self.generation.to_le_bytes());
         body.extend(self.nonce.to_le_bytes());
         body.extend(self.first_seq.to_le_bytes());
-        sealed(SEGMENT_MAGIC, FORMAT_FIRST, &body)
+        sealed(SEGMENT_MAGIC, FORMAT_FIRST, &body, &[])
     }
 
     /// Decodes a segment's first block. Bytes that a short file lacks count as zeros.
@@ -103,8 +106,9 @@ pub(super) fn pad(bytes: &mut Vec<u8>, len: usize) {
     bytes.extend_from_slice(ZEROS.get(..missing).unwrap_or(&ZEROS));
 }
 
-/// A block: preamble, CRC of the body, length of the body, body, zeros.
-fn sealed(magic: &[u8; 8], format: u32, body: &[u8]) -> Vec<u8> {
+/// A block: preamble, CRC of the body, length of the body, body, the trailer as a small record unless it is
+/// empty, zeros.
+fn sealed(magic: &[u8; 8], format: u32, body: &[u8], trailer: &[u8]) -> Vec<u8> {
     let mut block = Vec::with_capacity(BLOCK);
     block.extend(magic);
     block.extend(format.to_le_bytes());
@@ -112,9 +116,19 @@ fn sealed(magic: &[u8; 8], format: u32, body: &[u8]) -> Vec<u8> {
     block.extend(CRC32C.checksum(body).to_le_bytes());
     block.extend(size(body.len()).to_le_bytes());
     block.extend(body);
+    if !trailer.is_empty() {
+        block.extend(checked(trailer));
+    }
     debug_assert!(block.len() <= 512, "headers fit one sector");
     pad(&mut block, BLOCK);
     block
+}
+
+/// Returns the trailer of a sealed block, if it has an intact one.
+fn trailer(block: &[u8]) -> Option<&[u8]> {
+    let mut r = Reader(block.get(PREAMBLE + 4..)?);
+    r.sized()?;
+    record_in(r.0)
 }
 
 fn unseal<T>(
@@ -149,13 +163,15 @@ fn unseal<T>(
 /// A block with one small record: CRC, length, bytes, zeros. None if the record does not
 /// fit.
 pub(super) fn record_block(record: &[u8]) -> Option<Vec<u8>> {
-    let mut body = size(record.len()).to_le_bytes().to_vec();
-    body.extend(record);
-    let mut block = CRC32C.checksum(&body).to_le_bytes().to_vec();
-    block.extend(body);
+    let mut block = checked(record);
     let fits = block.len() <= BLOCK;
     pad(&mut block, BLOCK);
     fits.then_some(block)
+}
+
+fn checked(record: &[u8]) -> Vec<u8> {
+    let body = [&size(record.len()).to_le_bytes(), record].concat();
+    [&CRC32C.checksum(&body).to_le_bytes(), body.as_slice()].concat()
 }
 
 /// The record in such a block. None if it is damaged.

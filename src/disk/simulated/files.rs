@@ -70,6 +70,23 @@ impl Storage for SimulatedDisk {
         Ok(())
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut world = self.world();
+        world.call()?;
+        let name = *world.names.get(from).ok_or(Errno::NOENT)?;
+        world.names.insert(to.into(), name);
+        world.name_ops.push(NameOp::Add(to.into(), name));
+        Ok(())
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        let mut world = self.world();
+        world.call()?;
+        world.names.remove(path).ok_or(Errno::NOENT)?;
+        world.name_ops.push(NameOp::Remove(path.into()));
+        Ok(())
+    }
+
     fn sync_dir(&self, _: &Path) -> io::Result<()> {
         let mut world = self.world();
         world.call()?;
@@ -91,7 +108,7 @@ impl Storage for SimulatedDisk {
     }
 
     fn segment_bytes(&self) -> u64 {
-        SEGMENT
+        self.world().segment_bytes.unwrap_or(SEGMENT)
     }
 }
 

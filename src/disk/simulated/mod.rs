@@ -63,6 +63,7 @@ impl FileName {
 enum NameOp {
     Add(PathBuf, FileName),
     Move(PathBuf, PathBuf),
+    Remove(PathBuf),
 }
 
 /// A write as it went by, for histories cut at every byte.
@@ -104,6 +105,8 @@ pub(super) struct World {
     pub free: usize,
     /// Space can be set aside without being written.
     pub allocates: bool,
+    /// Replaces [`SEGMENT`].
+    pub segment_bytes: Option<u64>,
     pub shared_sync: bool,
     pub syncs: u64,
     pub file_system_syncs: u64,
@@ -148,6 +151,7 @@ impl SimulatedDisk {
             lying: false,
             free: usize::MAX,
             allocates: false,
+            segment_bytes: None,
             shared_sync: false,
             syncs: 0,
             file_system_syncs: 0,
@@ -295,9 +299,15 @@ impl SimulatedDisk {
         }
     }
 
+    /// Returns the number of syncs so far.
+    #[must_use]
+    pub fn syncs(&self) -> u64 {
+        self.world().syncs
+    }
+
     /// The bytes of a file.
-    #[cfg(test)]
-    pub(super) fn bytes(&self, path: &std::path::Path) -> Option<Vec<u8>> {
+    #[must_use]
+    pub fn bytes(&self, path: &std::path::Path) -> Option<Vec<u8>> {
         let world = self.world();
         match world.names.get(path)? {
             FileName::File(inode) => Some(world.inodes.get(inode)?.cached.clone()),
@@ -306,8 +316,7 @@ impl SimulatedDisk {
     }
 
     /// Puts bytes into a file, durable.
-    #[cfg(test)]
-    pub(super) fn put(&self, path: &std::path::Path, bytes: &[u8]) {
+    pub fn put(&self, path: &std::path::Path, bytes: &[u8]) {
         let mut world = self.world();
         for folder in path.ancestors().skip(1) {
             world.durable_names.insert(folder.into(), FileName::Folder);
@@ -432,6 +441,9 @@ impl World {
             match op {
                 NameOp::Add(path, name) => {
                     self.durable_names.insert(path, name);
+                }
+                NameOp::Remove(path) => {
+                    self.durable_names.remove(&path);
                 }
                 NameOp::Move(from, to) => {
                     if let Some(name) = self.durable_names.remove(&from) {

@@ -4,7 +4,7 @@ use pysyncobj::ids::{LogIndex, Term};
 
 use super::rig::{entry, vote};
 use crate::disk::format::{HardSlot, Read};
-use crate::disk::{Diverged, HardState, MembersAnswer, PeerEvidence, VoterStatus};
+use crate::disk::{Diverged, HardState, MembersAnswer, PeerEvidence, Rest, VoterStatus};
 
 /// A vote for 10.0.0.1:2222 in term 7, known to lead, as pg-witness 0.1.0 wrote it:
 /// format 1, save 9 after frame 41, epoch 1. `{0}`: checksum of the body, `{1}`: the
@@ -29,6 +29,7 @@ fn slot(voter_status: VoterStatus, diverged: Option<Diverged>) -> HardSlot {
         seq: 9,
         log_seq: 41,
         state: Some(HardState {
+            rest: None,
             committed: true,
             voter_status,
             diverged,
@@ -101,6 +102,18 @@ fn what_was_shown_before_a_vote_is_read_back() {
     }
 }
 
+/// S32: version 0.10.0 reads only the body.
+#[test]
+fn resting_voter_is_recovering_to_a_reader_of_the_body() {
+    for rest in [Rest::Resting(5), Rest::Behind(entry(600, 6, b"").entry.id)] {
+        let mut slot = slot(VoterStatus::Voter, None);
+        slot.state.as_mut().unwrap().rest = Some(rest);
+        let block = slot.encode();
+        assert!(block.starts_with(&format_1("8c68a7b5", "01")));
+        assert_eq!(HardSlot::decode(&block), Read::Valid(slot));
+    }
+}
+
 /// All content fits the first sector, even with the longest address.
 #[test]
 fn the_longest_slot_fits_one_sector() {
@@ -116,6 +129,7 @@ fn the_longest_slot_fits_one_sector() {
     if let Some(state) = &mut slot.state {
         state.voted_for = Some(longest.parse().unwrap());
         state.peer_evidence.saw_data = true;
+        state.rest = Some(Rest::Behind(entry(2, 2, b"").entry.id));
     }
     let block = slot.encode();
     assert!(block[512..].iter().all(|byte| *byte == 0));

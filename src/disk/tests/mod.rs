@@ -5,6 +5,7 @@ mod bad_sectors;
 mod crash;
 mod damage;
 mod format;
+mod positions;
 mod real;
 mod rig;
 mod space;

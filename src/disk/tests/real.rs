@@ -14,6 +14,7 @@ use crate::disk::{Condition, Disk, DiskError, Worker, set_aside};
 
 use super::rig::{entry, index, vote};
 use crate::disk::simulated::SimulatedDisk;
+use crate::util::limits::DISK_SEGMENT_BYTES;
 
 /// A folder for one test, removed when the test ends.
 struct Folder(PathBuf);
@@ -63,7 +64,7 @@ fn a_life_on_the_real_file_system() {
     });
     let stats = disk.stats();
     assert!(stats.syncs >= 2 && stats.commits == 1, "{stats:?}");
-    assert!(stats.bytes_written > 2 << 16 && stats.sync_max >= stats.sync_last);
+    assert!(stats.bytes_written > DISK_SEGMENT_BYTES && stats.sync_max >= stats.sync_last);
     // Only one `Disk` per folder, also within one process, and no state is set aside
     // while it is in use.
     let process = Some(std::process::id());
@@ -80,7 +81,7 @@ fn a_life_on_the_real_file_system() {
     }
     // The space is there, be it written or not.
     for name in ["log-a", "log-b"] {
-        assert!(fs::metadata(dir.join(name)).unwrap().blocks() * 512 >= 1 << 20);
+        assert!(fs::metadata(dir.join(name)).unwrap().blocks() * 512 >= DISK_SEGMENT_BYTES);
     }
 
     let (disk, recovered) = Disk::open(&dir, &worker).unwrap();

@@ -80,6 +80,7 @@ pub(super) fn entry(n: u64, term: u64, command: &[u8]) -> StoredEntry {
 
 pub(super) fn vote(term: u64, port: u16) -> HardState {
     HardState {
+        rest: None,
         epoch: 1,
         term: Term::new(term).unwrap(),
         voted_for: Some(format!("10.0.0.1:{port}").parse().unwrap()),
@@ -181,7 +182,15 @@ impl Rig {
         image.entries.extend(entries.clone());
         self.commit_noted = self.commit_noted.max(commit.min(image.last()));
         let commit = index(commit.max(1));
-        self.ask(Op::Append { entries, commit }, image);
+        let checkpoint = None;
+        self.ask(
+            Op::Append {
+                checkpoint,
+                entries,
+                commit,
+            },
+            image,
+        );
     }
 
     pub(super) fn truncate(&mut self, after: u64) {

@@ -13,6 +13,7 @@ use crate::disk::{Checkpoint, DiskError};
 
 use super::rig::{Rig, entry, vote};
 use crate::disk::simulated::{DiskEvent, SEGMENT, SimulatedDisk};
+use crate::util::limits::DISK_SEGMENT_BYTES;
 
 fn checkpoint(last: u64, body: &[u8]) -> Checkpoint {
     Checkpoint {
@@ -135,12 +136,15 @@ fn a_full_disk_is_checkpointed() {
 #[test]
 fn space_that_is_set_aside_is_written_when_it_is_needed() {
     let mut rig = Rig::new(1);
+    let segment = 4 * DISK_SEGMENT_BYTES;
+    rig.sim.world().segment_bytes = Some(segment);
     rig.sim.world().allocates = true;
     rig.open().unwrap().unwrap();
     let sizes = |rig: &Rig| {
         ["log-a", "log-b"].map(|f| rig.sim.bytes(&Rig::folder().join(f)).unwrap().len())
     };
-    assert_eq!(sizes(&rig), [2 * BLOCK; 2]);
+    let start = DISK_SEGMENT_BYTES + 2 * BLOCK as u64;
+    assert!(sizes(&rig).iter().all(|size| *size as u64 <= start));
     rig.sim.world().free = 0;
     let mut n = 0;
     for _ in 0..20 {
@@ -152,7 +156,7 @@ fn space_that_is_set_aside_is_written_when_it_is_needed() {
         rig.begin_segment(checkpoint(n, &[2; 3000]), vec![], n, false);
         assert!(rig.settle());
     }
-    assert!(sizes(&rig).iter().all(|size| *size as u64 <= SEGMENT));
+    assert!(sizes(&rig).iter().all(|size| *size as u64 <= segment));
     rig.sim.power_cut();
     rig.open().unwrap().unwrap();
 }

@@ -258,6 +258,7 @@ pub async fn recover(
         voter_status: VoterStatus::Voter,
         diverged: None,
         peer_evidence: PeerEvidence::default(),
+        rest: None,
         ..with_new_term
     };
     disk.save_hard_state(voter).await?;

@@ -33,7 +33,7 @@ fn require(holds: bool, reason: ArmingState, why: &str) -> Result<(), Disarmed> 
 pub(super) fn election_delays_renewals(raft: &Raft, scope: &Scope) -> bool {
     let renewal_ms = ms(scope.config.refresh_time());
     raft.leader.is_none()
-        || raft.leader_heard_ms > Some(LEADER_SILENCE_MS)
+        || raft.leader_heard_ms > Some(LEADER_SILENCE_MS + raft.leader_pause_ms)
         || raft.leader_since_ms.is_some_and(|it| it <= renewal_ms)
 }
 

@@ -368,7 +368,10 @@ fn too_few_left(raft: &Raft, scope: &Scope, primary: &str) -> Option<Verdict> {
 /// too many replies wait for its disk, and reconnects at once.
 fn reconnects(raft: &Raft) -> bool {
     let is_lost = raft.members.iter().any(|it| it.leader && !it.connected);
-    is_lost && raft.leader_heard_ms.is_some_and(|ms| ms < RECONNECT_MS)
+    is_lost
+        && raft
+            .leader_heard_ms
+            .is_some_and(|ms| ms < RECONNECT_MS + raft.leader_pause_ms)
 }
 
 /// Offers the removal of a dead member, if the others can commit that and then bear the loss of `lost`

@@ -65,6 +65,8 @@ pub struct Raft {
     pub leader: Option<String>,
     /// How long ago the leader was heard from, in milliseconds; 0 if it is this witness.
     pub leader_heard_ms: Option<u64>,
+    /// The silence that the leader has announced since then, in milliseconds.
+    pub leader_pause_ms: u64,
     /// How long it has been known to lead, in milliseconds. Before that nobody may
     /// have been able to write.
     pub leader_since_ms: Option<u64>,

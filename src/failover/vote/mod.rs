@@ -72,6 +72,8 @@ pub enum Reason {
     Unprotected,
     /// Its state is new, or was lost, and it is not yet safe to vote (S7).
     Recovering,
+    /// The witness has crashed while it rested, and the candidate lacks its position too (S32).
+    Behind,
     /// Its engine is stopped, to be rebuilt from disk (S14).
     Restarting,
 }
@@ -125,7 +127,7 @@ impl Evidence {
 
 impl Reason {
     /// All reasons, the most urgent first.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::AddressTaken,
         Self::DiskUnusable,
         Self::DiskHangs,
@@ -140,6 +142,7 @@ impl Reason {
         Self::NoMember,
         Self::Unprotected,
         Self::Recovering,
+        Self::Behind,
         Self::Restarting,
     ];
 
@@ -165,6 +168,7 @@ impl Reason {
             Self::NoMember => "no-member",
             Self::Unprotected => "unprotected",
             Self::Recovering => "recovering",
+            Self::Behind => "behind",
             Self::Restarting => "restarting",
         }
     }
@@ -194,6 +198,9 @@ impl Reason {
             Self::NoMember => "is not a member of the Raft group",
             Self::Unprotected => "does not form a new Raft group that lacks its passwords",
             Self::Recovering => "started without Raft state, and waits until it can vote safely",
+            Self::Behind => {
+                "knows of committed DCS writes that it did not store, and that the server it reaches has lost"
+            }
             Self::Restarting => "is restarting its Raft engine from disk",
         }
     }
@@ -224,6 +231,7 @@ impl Reason {
             | Self::Orphaned
             | Self::StoreFull
             | Self::NoMember
+            | Self::Behind
             | Self::Unprotected => Level::Alarm,
             Self::SharedZone | Self::Recovering => Level::Warning,
             Self::NeverVotes | Self::NotWanted | Self::Restarting => Level::Advice,
@@ -262,6 +270,10 @@ impl Reason {
                 Some(commands.reset()),
             ),
             Self::Replaced => ("To join the other group, ", Some(commands.reset())),
+            Self::Diverged if commands.are_for_a_data_node() => (
+                "No action is needed: pg-witness archives its Raft log and rejoins as soon as the other members have committed without it",
+                None,
+            ),
             Self::Diverged => (
                 "If the servers' DCS contents are correct, ",
                 Some(commands.reset()),
@@ -307,7 +319,7 @@ impl Reason {
                 "Bring up all servers; if one will never come back, ",
                 Some(commands.adopt()),
             ),
-            Self::Recovering => (START_ALL, None),
+            Self::Recovering | Self::Behind => (START_ALL, None),
             Self::Restarting => ("No action is needed: this takes a moment", None),
         };
         Remedy::new(advice, step)

@@ -27,15 +27,15 @@ fn no_vote_without_a_reason_where_nothing_may_be_acknowledged() {
         assert!(evidence.may_acknowledge() || evidence.first().is_some());
         forbidden += usize::from(!evidence.may_acknowledge());
     }
-    // All but seven forbid it.
-    assert_eq!(forbidden, (1 << TABLE.len()) - (1 << 7));
+    // All but eight forbid it.
+    assert_eq!(forbidden, (1 << TABLE.len()) - (1 << 8));
     let for_where_it_stands =
         Evidence::new(|reason| matches!(reason, NeverVotes | SharedZone | NotWanted));
     assert!(for_where_it_stands.may_acknowledge());
 }
 
 /// Reason, name, level, remedy; the most urgent reason first.
-const TABLE: [(Reason, &str, Level, &str); 15] = [
+const TABLE: [(Reason, &str, Level, &str); 16] = [
     (
         Reason::AddressTaken,
         "address-taken",
@@ -127,6 +127,12 @@ const TABLE: [(Reason, &str, Level, &str); 15] = [
         Level::Warning,
         "Bring up all servers; if one will never come back, stop this witness and run: \
          pg-witness adopt --accept-loss orders",
+    ),
+    (
+        Reason::Behind,
+        "behind",
+        Level::Alarm,
+        "Bring up all servers, and check the network between the members",
     ),
     (
         Reason::Restarting,

@@ -30,8 +30,6 @@ pub struct Store {
     clock: Cell<CountedClock>,
     bytes: u64,
     replaying: bool,
-    /// See [`Store::delayed_by`].
-    delay: Duration,
     /// See [`Store::events`].
     events: u64,
     /// See [`Store::servers_mark`].
@@ -117,7 +115,6 @@ impl Store {
             clock: Cell::new(CountedClock::new(now)),
             bytes: 0,
             replaying: true,
-            delay: Duration::ZERO,
             events: 0,
             servers_mark: Arc::default(),
         };
@@ -132,12 +129,6 @@ impl Store {
     /// does not show when they were written.
     pub fn replaying(&mut self, yes: bool) {
         self.replaying = yes;
-    }
-
-    /// Declares for how long the following entries are known to have been committed. Their values begin
-    /// with that age.
-    pub fn delayed_by(&mut self, delay: Duration) {
-        self.delay = delay;
     }
 
     /// Returns the number of changes so far, except renewals and the servers' regular reports.
@@ -185,7 +176,7 @@ impl Store {
         let old = found.and_then(|place| Some((place, self.table.at(place)?)));
         // Client retries write an identical value again. That neither resets its age
         // nor counts as another write.
-        let new = || Age::new(&stored, self.clock.get(), now, !self.replaying).older_by(self.delay);
+        let new = || Age::new(&stored, self.clock.get(), now, !self.replaying);
         let age = match old {
             Some((_, old)) if same_write(&old.stored, &stored) => old.meta.age.clone(),
             Some((_, old)) => new().after(&stored, (&old.stored, &old.meta.age)),

@@ -206,10 +206,10 @@ impl Member {
     }
 
     /// Returns the peers that have sent anything recently, and well after our last contact with a
-    /// leader. What arrived within a heartbeat of that contact may predate a failure of our uplink.
+    /// leader. What arrived before its next message was due may predate a failure of our uplink.
     pub(super) fn peers_heard_without_leader(&self) -> BTreeSet<Address> {
         let leaderless = self.since(self.leaders.heard_at().unwrap_or(self.started));
-        let margin = self.config.timing.min_timeout / 2;
+        let margin = self.leaders.pause() + self.config.timing.min_timeout / 2;
         let window = leaderless.saturating_sub(margin).min(self.recent());
         let is_heard = |peer: &Address| {
             self.connection(peer)

@@ -47,6 +47,8 @@ pub struct ElectionTimer {
     /// The current randomized election timeout.
     timeout: Duration,
     deadline: Instant,
+    /// The silence that the leader has announced, which precedes the timeout: S32 (the resting witness).
+    pause: Duration,
     /// No election starts before this time, so that the other members can elect a leader first.
     /// Granting a vote does not reset it, because that candidate may lose.
     deferred: Instant,
@@ -74,6 +76,7 @@ impl ElectionTimer {
             timeouts,
             timeout,
             deadline: now + timeout,
+            pause: Duration::ZERO,
             deferred: now,
             holds: 0,
             takes_over: false,
@@ -104,7 +107,19 @@ impl ElectionTimer {
         let is_taking_over = self.takes_over && now < self.deadline + *self.timeouts.start();
         if !is_taking_over {
             self.restart(self.timeout, now);
+            self.deadline += self.pause;
         }
+    }
+
+    /// Extends the timer by the leader's `pause`, once for each contact.
+    pub fn allow_pause(&mut self, pause: Duration) {
+        self.deadline += pause.saturating_sub(self.pause);
+        self.pause = pause;
+    }
+
+    /// Records that the leader has ended its pause.
+    pub fn end_pause(&mut self) {
+        self.pause = Duration::ZERO;
     }
 
     /// Restarts the timer after we grant a vote (spec 5.2), unless too many earlier votes have

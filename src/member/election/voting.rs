@@ -182,7 +182,7 @@ impl Member {
         follower::vote_request(&local.log, &local.vote, term, last)
     }
 
-    /// Returns `true` if the candidate's log is less up to date than ours. The engine would report
+    /// Returns `true` if the candidate's log is less up to date than ours is or was (S32). The engine would report
     /// this only once our log is durable, and the candidate's later requests would be blocked until
     /// then.
     ///
@@ -194,7 +194,9 @@ impl Member {
         term: Term,
         request: EngineVote,
     ) -> bool {
-        let is_shorter = request.last < self.local.borrow().log.last();
+        self.has_refused_for_position = self.lacks_position(request.last.entry_id());
+        let is_shorter =
+            request.last < self.local.borrow().log.last() || self.has_refused_for_position;
         if is_shorter && let Some(times) = self.throttles.count_of_member("no vote") {
             log::info!(
                 "{}: no vote for {peer} in term {term}: its Raft log is behind this witness's log{times}",
@@ -313,6 +315,10 @@ impl Member {
         connection: &Connection,
         term: Term,
     ) {
+        // S32: we still campaign, because only that makes a leader without a quorum adopt our term (S23).
+        if self.lacks_position(self.last_entry()) {
+            return;
+        }
         self.peers.grants(peer, connection.id, term);
         self.wakers.peers_changed.notify(usize::MAX);
     }

@@ -32,6 +32,8 @@ impl Member {
             Reason::Recovering => {
                 voter_status == VoterStatus::Recovering || planted(Bug::NeverAVoter)
             }
+            // It withholds no vote from a candidate that has those entries; see `reason`.
+            Reason::Behind => false,
             Reason::Restarting => !self.has_engine(),
         })
     }
@@ -39,7 +41,11 @@ impl Member {
     /// Returns the reason to display for not voting or campaigning, or `None` if there is none.
     pub(crate) fn reason(&self) -> Option<Reason> {
         let omitted = self.is_omitted().then_some(Reason::NoMember);
-        self.evidence().first().into_iter().chain(omitted).min()
+        let behind = self.awaits_position().then_some(Reason::Behind);
+        [self.evidence().first(), omitted, behind]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Returns `true` if we have no leader and a peer's recent `status` omits us from the

@@ -1,5 +1,7 @@
 //! Tracks the most recent leader and the time of the last contact with it.
 
+use std::time::Duration;
+
 use pysyncobj::address::Address;
 use pysyncobj::ids::Term;
 
@@ -12,6 +14,8 @@ struct Heard {
     leader: Address,
     term: Term,
     at: Instant,
+    /// The silence that the leader has announced since.
+    pause: Duration,
 }
 
 /// Tracks the last contact with a leader, and which leader was last logged.
@@ -44,7 +48,25 @@ impl Leaders {
             leader: leader.clone(),
             term,
             at: now,
+            pause: Duration::ZERO,
         });
+    }
+
+    /// Records that `peer` may be silent for `pause`. Returns `false` unless it is the most recent leader.
+    pub fn pauses(&mut self, peer: &Address, pause: Duration) -> bool {
+        let heard = self.heard.as_mut().filter(|it| it.leader == *peer);
+        heard.map(|it| it.pause = pause).is_some()
+    }
+
+    /// Returns the silence that the leader has announced since the last contact.
+    pub fn pause(&self) -> Duration {
+        self.heard.as_ref().map_or(Duration::ZERO, |it| it.pause)
+    }
+
+    /// Returns how much of that silence has passed.
+    pub fn paused_for(&self, now: Instant) -> Duration {
+        let silence = now.saturating_duration_since(self.heard_at().unwrap_or(now));
+        silence.min(self.pause())
     }
 
     /// Advances the last contact with the leader to `at`, the arrival time of data not yet read.
@@ -106,7 +128,7 @@ impl Leaders {
         // Drop a disconnected leader sooner, because its process has probably exited. A peer that
         // checks our `status` in its pre-vote can then campaign a second earlier.
         let is_alive = silence <= timing.min_timeout || is_connected(&heard.leader);
-        (is_alive && silence <= timing.max_timeout).then_some(&heard.leader)
+        (is_alive && silence <= timing.max_timeout + heard.pause).then_some(&heard.leader)
     }
 
     /// Returns `true` if `leader` is considered alive, in which case no other candidate gets our
@@ -116,6 +138,8 @@ impl Leaders {
     /// a peer's last contact may be one heartbeat older than ours, and its first election should
     /// succeed. A candidate that reaches the leader is not delayed by us: under PySyncObj's rules,
     /// its higher term deposes that leader anyway.
+    ///
+    /// A pause does not extend the window. The leader ends it as soon as a server's reply is late (S32).
     pub fn is_alive(
         &self,
         leader: &Address,

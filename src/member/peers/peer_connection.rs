@@ -14,7 +14,7 @@ use crate::member::event::Ticket;
 use crate::member::replication::reassembly::Reassembler;
 use crate::raft::epoch::EpochId;
 use crate::raft::follower::EngineVote;
-use crate::raft::leader::ConnId;
+use crate::raft::leader::{ConnId, Delivery};
 use crate::reactor::Instant;
 use crate::transport::connection::Connection;
 use crate::util::histogram::DurationHistogram;
@@ -181,8 +181,8 @@ pub struct Reported {
     pub failed_hello: Option<FailedHello>,
     /// The state of the peer's password, from its latest `status` reply.
     pub password: PasswordReport,
-    /// The connection during which the peer announced that it takes batches.
-    pub takes_batches_on: Option<ConnId>,
+    /// The least that the peer accepts from a leader, and the connection during which it announced that.
+    pub least_delivery: Option<(ConnId, Delivery)>,
     /// The peer's commit index during our latest pre-vote.
     pub commit_at_pre_vote: Option<LogIndex>,
 }

@@ -47,11 +47,13 @@ impl Member {
             latencies: self.latencies(&self.me),
             password: self.password_report(),
             takes_batches: self.takes_batches(),
+            takes_pauses: self.takes_batches(),
         }
     }
 
     pub(crate) fn status(&self) -> StatusReply {
         let leader = self.known_leader();
+        let follows = leader.is_some() && !self.own_state().is_quarantined();
         let local = self.local.borrow();
         let log = &local.log;
 
@@ -75,7 +77,9 @@ impl Member {
             this: Some(self.me.clone()),
             state: self.node_state(),
             has_quorum: connected.saturating_add(1) >= majority_of(log.members().len()),
-            has_vote: self.voter_status() == VoterStatus::Voter && !self.is_replaced(),
+            has_vote: self.voter_status() == VoterStatus::Voter
+                && !self.is_replaced()
+                && !self.awaits_position(),
             leader_is_silent: leader.as_ref().is_some_and(|it| self.is_leader_silent(it)),
             disk_fault: self.disk_fault().map(|it| it.to_string()),
             etcd3: self.client_url(),
@@ -90,7 +94,7 @@ impl Member {
             last_applied: progress.applied,
             commit_idx: progress.commit,
             raft_term: self.term(),
-            leader_commit_idx: leader.is_some().then_some(progress.commit),
+            leader_commit_idx: follows.then_some(progress.commit),
             leader,
             uptime_s: self.uptime().as_secs(),
             self_code_version: 0,

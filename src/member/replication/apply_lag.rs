@@ -66,7 +66,8 @@ impl Member {
         match self.leader_paused_for_disk() {
             Some((_, unread)) => age.max(unread),
             None if self.leads() || self.known_leader().is_none() => Duration::ZERO,
-            None => age,
+            // The store lacks whatever was committed since the last batch.
+            None => age.max(self.leaders.paused_for(self.now)),
         }
     }
 

@@ -75,7 +75,6 @@ impl Member {
         let applied = self.local.borrow().applied;
         self.apply_lag
             .record_commit(append.commit, applied, self.now);
-        self.note_withheld(peer, append.commit);
         if planted(Bug::NeverCatchesUp) {
             self.accepted = self.now;
             self.reply_without_ack(peer, connection);
@@ -189,7 +188,10 @@ impl Member {
                     self.cache_heartbeat_reply(from, connection, term, reply, held);
                 }
             }
-            AppendVerdict::Append(append) => self.take(from, connection, append, Some(term)),
+            AppendVerdict::Append(append) => {
+                self.note_stored_elsewhere(from, &append);
+                self.take(from, connection, append, Some(term));
+            }
             AppendVerdict::Diverged(divergence) => self.diverge(from, term, divergence),
             AppendVerdict::Install(_) => {}
         }

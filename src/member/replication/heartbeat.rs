@@ -21,7 +21,9 @@ impl Member {
     /// Records that a message from the leader `peer` arrived at `at`. Resets the election timer,
     /// and steps down if `term` supersedes our own leadership.
     pub(super) fn record_leader_contact(&mut self, peer: &Address, term: Term, at: Instant) {
+        self.timer.end_pause();
         self.timer.hear(at);
+        self.has_refused_for_position = false;
         // Advance the clock for key TTLs on each heartbeat. It gains at most one second per call,
         // and the periodic timer alone may fire less often than that: S8 (monotonic expiry).
         self.local.borrow().store.tick(at);

@@ -9,7 +9,7 @@ use pysyncobj::message::NextNodeIdx;
 
 use super::leadership::Leadership;
 use crate::member::Member;
-use crate::raft::leader::{ConnId, Fence, Leader, LeadershipTiming, Peer};
+use crate::raft::leader::{ConnId, Delivery, Fence, Leader, LeadershipTiming, Peer};
 use crate::raft::network::PeerProgress;
 use crate::raft::proposals::Proposals;
 use crate::transport::connection::Connection;
@@ -36,7 +36,8 @@ impl Member {
                 let fence = self.peers.fence(&address, id, term);
                 let link = self.links.get_mut(&address);
                 let commit = link.and_then(|it| it.report.commit_at_pre_vote.take());
-                let commit = commit.filter(|_| self.peer_takes_batches(&address));
+                let commit =
+                    commit.filter(|_| self.least_delivery(&address) < Delivery::Everything);
                 let peer = Peer::Member(address);
                 leader.connected(peer.clone(), id, fence, now);
                 if let Some(commit) = commit {

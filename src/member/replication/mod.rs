@@ -7,7 +7,7 @@
 //! * `reassembly`: joins entry fragments and snapshot chunks.
 //! * `replies`: sends the replies in order, once the entries are durable.
 //! * `heartbeat`: records contact with the leader; the fast path for repeated heartbeats.
-//! * `batches`: selects the witness that gets its entries in batches.
+//! * `rest`: lets a witness leave committed entries unwritten.
 //! * `apply_lag`: measures how long committed entries wait to be applied.
 //! * `quota`: limits the size of the key-value store and of the unapplied log.
 //!
@@ -16,6 +16,7 @@
 //! * `leadership`: the state of one term as leader.
 //! * `leader`: becomes leader, steps down, and handles the followers' replies.
 //! * `sending`: sends appends, heartbeats and snapshots.
+//! * `batches`: selects the witness that no commit needs.
 //! * `snapshot_repair`: repairs a PySyncObj member that has lost its dump.
 //!
 //! Commands and the key-value store:
@@ -37,5 +38,6 @@ mod propose;
 pub(super) mod quota;
 pub(crate) mod reassembly;
 mod replies;
+mod rest;
 mod sending;
 pub(super) mod snapshot_repair;

@@ -11,7 +11,7 @@ use pysyncobj::message::{Append, AppendBody, AppendEntries, Message, SnapshotChu
 
 use super::leadership::{EncodedSnapshot, Leadership};
 use crate::member::Member;
-use crate::raft::leader::{Action, ConnId, LogView, Peer};
+use crate::raft::leader::{Action, ConnId, Delivery, LogView, Peer};
 use crate::raft::log::Log;
 use crate::reactor::Instant;
 use crate::transport::connection::{Connection, Heartbeat};
@@ -70,7 +70,8 @@ impl Member {
         });
         // Preparing or sending a snapshot, or closing a connection, can make another message due at
         // once, so ask to be called again. Sending an append cannot.
-        let again = !actions.iter().all(|it| matches!(it, Action::Append { .. }));
+        let is_plain = |it: &Action| matches!(it, Action::Append { .. } | Action::Pause { .. });
+        let again = !actions.iter().all(is_plain);
         for action in actions {
             self.act(action);
         }
@@ -141,6 +142,7 @@ impl Member {
                 }
             }
             Action::SnapshotIdle { peer, conn } => send_snapshot(still(peer, *conn)?, term, None),
+            Action::Pause { peer, conn } => still(peer, *conn)?.send(&Message::Pause),
             Action::Close { peer, conn, reason } => {
                 still(peer, *conn)?.abort();
                 let times = self.throttles.count_of_member("closing")?;
@@ -158,7 +160,8 @@ impl Member {
     fn zlib_writer(&self, peer: &Peer) -> ZlibWriter {
         match (peer, &self.leadership) {
             (Peer::Member(_), Some(it))
-                if it.leader.sends_backlog(peer) || it.leader.sends_batches(peer) =>
+                if it.leader.sends_backlog(peer)
+                    || it.leader.delivery(peer) < Delivery::Commits =>
             {
                 frame::compress
             }

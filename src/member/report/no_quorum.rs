@@ -19,11 +19,11 @@ impl Member {
     /// Returns the remedy if Patroni uses `etcd3:` and no quorum is reachable. Returns `None` if
     /// this host has a problem of its own that must be solved first.
     pub(super) fn remedy_without_quorum(&self) -> Option<Remedy> {
-        use Reason::{Diverged, NoMember, Orphaned, OtherGroup, Recovering};
+        use Reason::{Behind, Diverged, NoMember, Orphaned, OtherGroup, Recovering};
         let reason = self.reason();
         if !matches!(
             reason,
-            None | Some(Diverged | OtherGroup | Orphaned | NoMember | Recovering)
+            None | Some(Diverged | OtherGroup | Orphaned | NoMember | Recovering | Behind)
         ) || !self.own_addresses().is_empty()
             || self.duplicate.is_suspected_or_found()
         {
@@ -157,7 +157,9 @@ impl Member {
             address: self.me.clone(),
             members: self.local.borrow().log.members().clone(),
             index: self.last_entry().index.get(),
-            is_voter: self.voter_status() == VoterStatus::Voter && !self.has_diverged(),
+            is_voter: self.voter_status() == VoterStatus::Voter
+                && !self.has_diverged()
+                && !self.awaits_position(),
             led_with: Vec::new(),
         }
     }

@@ -212,6 +212,7 @@ impl Member {
             } else {
                 leaders.heard_at().map(|at| ms(self.since(at)))
             },
+            leader_pause_ms: ms(leaders.pause()),
             leader_since_ms: leader.as_ref().and_then(|leader| {
                 let since = leaders.leads_since(leader);
                 since.map(|since| ms(self.since(since)))
@@ -352,6 +353,8 @@ impl Member {
         let (outdated, behind) = (self.is_store_outdated(), self.behind());
         // A leader that steps down reloads its store, which resets the ages of the keys.
         let unwritten = self.unwritten_for();
+        // A write that a batch has delayed makes its writer's clock seem late.
+        let delay_ms = ms(self.batch_delay()).cast_signed();
         let local = self.local.borrow();
         let lives = local.store.lifetimes(now, since_epoch);
         let rows = lives.filter_map(|life| {
@@ -366,7 +369,8 @@ impl Member {
                 remaining: life.remaining,
                 clock_ahead_ms: life
                     .clock_ahead_ms
-                    .filter(|_| life.is_clock_confirmed && !outdated),
+                    .filter(|_| life.is_clock_confirmed && !outdated)
+                    .map(|it| it.max(it.saturating_add(delay_ms).min(0))),
             })
         });
         let clusters = patroni::clusters(rows).into_iter();

@@ -9,7 +9,7 @@ use super::{ConnId, Peer};
 
 /// An action for the caller to perform, in the order emitted.
 ///
-/// Each action except [`Action::Close`] and [`Action::SnapshotNeeded`] is one `append_entries`
+/// Each action except [`Action::Close`] and [`Action::SnapshotNeeded`] is one
 /// message. If a message cannot be sent in order, the caller must close the connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
@@ -57,6 +57,13 @@ pub enum Action {
     /// without a consistency check, even another leader's entries (spec 3.3, step 3). With 1, an
     /// empty follower would report itself ready.
     SnapshotIdle {
+        /// The recipient.
+        peer: Peer,
+        /// The connection to send on.
+        conn: ConnId,
+    },
+    /// Tells a witness to expect no heartbeat until its next batch. The peer does not reply.
+    Pause {
         /// The recipient.
         peer: Peer,
         /// The connection to send on.

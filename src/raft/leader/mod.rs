@@ -17,7 +17,7 @@
 //!
 //! * `peer`, `log_view`, `action`: the inputs and outputs.
 //! * `link`: the replication state machine of one connection.
-//! * `batching`: when a witness gets its entries in batches.
+//! * `batching`: what a witness gets while no commit needs it.
 //! * `inflights`: the requests that await a reply.
 //! * `snapshot`: the state of a snapshot transfer.
 
@@ -35,8 +35,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub use action::{Action, CloseReason};
-use batching::Batching;
-pub use batching::{BATCH_INTERVAL, BATCHED_SILENCE_MAX};
+pub use batching::{BATCH_INTERVAL, Delivery, NEEDED_TIME};
+use batching::{Batching, Committed};
 pub use link::LeadershipTiming;
 use link::replies::{Bound, ReplyMeaning};
 use link::{Beat, Link, Outgoing, PriorEntries};
@@ -154,18 +154,19 @@ impl Leader {
         }
     }
 
-    /// Names the witness that no commit needs. With `None`, every member gets its entries at once for the
-    /// next seconds.
-    pub fn allow_batches(&mut self, witness: Option<Peer>, now: Instant) {
-        if witness.is_none() {
-            self.batching.disturb(now);
-        }
+    /// Names the witness that no commit needs, and the least that it accepts.
+    pub fn spare(&mut self, witness: Option<(Peer, Delivery)>) {
         self.batching.witness = witness;
     }
 
-    /// Returns `true` if the peer got batches at the last poll.
-    pub fn sends_batches(&self, peer: &Peer) -> bool {
-        self.batching.applies_to(peer, self.polled_at)
+    /// Sends that witness each entry as soon as it is committed, for the next seconds.
+    pub fn interrupt_batches(&mut self, now: Instant) {
+        self.batching.require(Delivery::Commits, now);
+    }
+
+    /// Returns what the peer got at the last poll.
+    pub fn delivery(&self, peer: &Peer) -> Delivery {
+        self.batching.delivery(peer, self.polled_at)
     }
 
     /// Handles a closed connection. A member's match index is retained; a read-only client is
@@ -287,8 +288,8 @@ impl Leader {
     pub fn poll(&mut self, log: &impl LogView, now: Instant, emit: &mut impl FnMut(Action)) {
         let beat = self.beat(now);
         self.notice_stall(now);
-        let are_steady = self.batching.witness.is_some() && self.are_members_steady(log, now);
-        self.batching.observe(log, are_steady, now);
+        self.batching
+            .observe(log, self.required_by_links(log, now), now);
         for (peer, progress) in &mut self.peers {
             let Some(link) = &mut progress.link else {
                 continue;
@@ -302,10 +303,13 @@ impl Leader {
                 continue;
             }
             let mut emit = |send| emit(action(peer, conn, send, log));
-            if self.batching.applies_to(peer, now) {
-                link.poll_batched(log, now, beat.slowed(&self.timing, now), &mut emit);
-            } else {
-                link.poll(log, now, beat, &mut emit);
+            match self.batching.delivery(peer, now) {
+                Delivery::Everything => link.poll(log, now, beat, &mut emit),
+                Delivery::Commits => link.poll(&Committed(log), now, beat, &mut emit),
+                batches => {
+                    let pauses = batches == Delivery::Batches;
+                    link.poll_batched(&Committed(log), now, beat, pauses, &mut emit);
+                }
             }
         }
         for (peer, conn, reason) in self.closes.drain(..) {
@@ -313,14 +317,15 @@ impl Leader {
         }
     }
 
-    /// Returns `true` if every member acknowledges our log, and no reply of a data node is late.
-    fn are_members_steady(&self, log: &impl LogView, now: Instant) -> bool {
-        self.peers.iter().all(|(peer, progress)| {
-            let may_be_slow = self.batching.witness.as_ref() == Some(peer);
-            let is_steady =
-                |link: &Link| link.is_steady(log) && (may_be_slow || !link.is_late(now));
-            matches!(peer, Peer::ReadOnly(_)) || progress.link.as_ref().is_some_and(is_steady)
-        })
+    /// Returns what the witness must get because of the state of the members' connections.
+    fn required_by_links(&self, log: &impl LogView, now: Instant) -> Delivery {
+        let members = self.peers.iter();
+        let members = members.filter(|(peer, _)| matches!(peer, Peer::Member(_)));
+        let required = members.map(|(peer, progress)| match &progress.link {
+            Some(link) => link.requires(log, self.batching.is_witness(peer), now),
+            None => Delivery::Everything,
+        });
+        required.max().unwrap_or(Delivery::Everything)
     }
 
     /// Advances the heartbeat timer. All peers share it, so an idle leader wakes once per interval.
@@ -406,11 +411,12 @@ impl Leader {
     }
 
     /// Returns `true` if at least one member is connected and each has entries in flight. No
-    /// further entries can be sent until one of them replies. A witness that gets batches is ignored.
+    /// further entries can be sent until one of them replies. A witness that gets only committed entries
+    /// is ignored.
     pub fn is_busy(&self) -> bool {
-        let peers = self.peers.iter();
-        let members =
-            peers.filter(|(peer, _)| matches!(peer, Peer::Member(_)) && !self.sends_batches(peer));
+        let members = self.peers.iter().filter(|(peer, _)| {
+            matches!(peer, Peer::Member(_)) && self.delivery(peer) == Delivery::Everything
+        });
         let mut links = members.filter_map(|(_, progress)| progress.link.as_ref());
         links.next().is_some_and(Link::is_busy) && links.all(Link::is_busy)
     }
@@ -468,5 +474,6 @@ fn action(peer: &Peer, conn: ConnId, send: Outgoing, log: &impl LogView) -> Acti
             last: chunk.last,
         },
         Outgoing::Idle => Action::SnapshotIdle { peer, conn },
+        Outgoing::Pause => Action::Pause { peer, conn },
     }
 }

@@ -2,8 +2,9 @@
 //!
 //! The member shares the state with openraft's log store and state machine. A borrow must never be
 //! held across an await. This file recovers the state and applies entries and snapshots; `vote`
-//! maps the vote to and from the persisted hard state.
+//! maps the vote to and from the persisted hard state, and `rest` decides which entries are written.
 
+pub(super) mod rest;
 mod vote;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -18,6 +19,7 @@ use pysyncobj::address::Address;
 use pysyncobj::ids::{EntryId, LogIndex, Term};
 use pysyncobj::snapshot::Snapshot;
 
+use self::rest::Resting;
 use super::checkpoint::{self, CheckpointError, CheckpointState};
 use super::counted_cell::CountedCell;
 use super::epoch::{EpochId, EpochTerm};
@@ -28,7 +30,6 @@ use super::log::{Log, id_of};
 use super::proposals::StateView;
 use super::reservation::TermReservation;
 use super::types::{LogId, Members, StoredMembership, log_id, membership};
-use super::withheld::WithheldEntries;
 use crate::disk::{
     Disk, DiskError, Diverged, PeerEvidence, Recovered, StoredEntry, VoterStatus, Worker,
 };
@@ -90,8 +91,8 @@ pub struct LocalState {
     pub leaders_freed: Vec<(Rc<str>, Freed)>,
     /// Recent expiries of Patroni's member keys.
     pub server_expiries: ServerExpiries,
-    /// The commit times of the entries that the leader keeps for its next batch.
-    pub withheld: WithheldEntries,
+    /// The entries that a witness has left unwritten: S32 (the resting witness).
+    pub resting: Resting,
     /// The last log index recovered from disk. Applying entries up to this index again after a
     /// restart updates no event counters and produces no log messages.
     replayed_to: LogIndex,
@@ -153,6 +154,7 @@ impl LocalState {
             .as_ref()
             .map(|hard| hard.peer_evidence)
             .unwrap_or_default();
+        let resting = Resting::new(hard.as_ref().and_then(|hard| hard.rest));
         let voter_status = hard.map_or(VoterStatus::Recovering, |hard| hard.voter_status);
         Ok(Self {
             me,
@@ -174,7 +176,7 @@ impl LocalState {
             counters: Counters::default(),
             leaders_freed: Vec::new(),
             server_expiries: ServerExpiries::default(),
-            withheld: WithheldEntries::default(),
+            resting,
             replayed_to,
             waiters: BTreeMap::new(),
             decoded: VecDeque::new(),
@@ -235,7 +237,6 @@ impl LocalState {
         let (term, command) = (entry.entry.id.term, entry.entry.command.clone());
         let replayed = index <= self.replayed_to;
         self.store.replaying(replayed);
-        self.store.delayed_by(self.withheld.take_delay(index, now));
         let decoded = self.take_decoded(&command).map(Ok);
         let applied = match decoded.or_else(|| call_of(&command)) {
             Some(Ok(call)) => self.store.apply(index, &call, now),
@@ -389,6 +390,7 @@ impl LocalState {
     /// Replaces the in-memory log and key-value store with a leader's snapshot.
     pub fn install(&mut self, state: CheckpointState, now: Instant) {
         self.log = state.log();
+        self.resting.close_gap();
         self.applied = self.log.commit();
         self.purged = self.log.id_at(self.applied).map(log_id);
         self.store = Store::load(state.data, now);

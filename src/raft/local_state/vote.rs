@@ -28,6 +28,7 @@ impl LocalState {
             voter_status: self.voter_status,
             diverged: self.diverged,
             peer_evidence: self.peer_evidence,
+            rest: self.resting.record,
         }
     }
 
@@ -91,9 +92,10 @@ impl LocalState {
         may
     }
 
-    /// Replaces any term persisted in advance (S23) with our actual vote, flushes the queued writes
-    /// and unlocks the data directory.
+    /// Ends a rest (S32), replaces any term persisted in advance (S23) with our actual vote, flushes
+    /// the queued writes and unlocks the data directory.
     pub fn close(&mut self) -> Completion {
+        self.end_rest();
         if self.reservation.end() {
             // The result can be dropped: if saving the vote fails, `disk.close()` fails too.
             drop(self.disk.save_hard_state(self.hard_state()));

@@ -2,14 +2,19 @@
 
 use std::time::Duration;
 
-/// Size of a log segment as it is reserved, in bytes. Two exist per cluster: the
+/// Size of a log segment as it is first reserved, in bytes. Two exist per cluster: the
 /// live one and the spare into which the next checkpoint goes. Three quarters
 /// full, a segment asks for its checkpoint.
-pub const DISK_SEGMENT_BYTES: u64 = 1 << 20;
+pub const DISK_SEGMENT_BYTES: u64 = 64 << 10;
+
+/// The segments of a busy cluster double up to this many times their first size.
+pub const DISK_SEGMENT_GROWTH_MAX: u64 = 16;
+
+/// A cluster is busy if it fills a segment within this time. Patroni alone takes four times as long.
+pub const DISK_SEGMENT_BUSY_TIME: Duration = Duration::from_secs(10);
 
 /// Archive directories of Raft state for one reason: the first, and the latest, which is replaced.
-/// Like a cluster, each has two segments. The SD card of a Raspberry Pi has space for eight such
-/// pairs, or for five and an update.
+/// Like a cluster, each has two segments.
 pub const SET_ASIDE_MAX: u32 = 2;
 
 /// Largest segment accepted or grown to, in bytes; recovery holds one of them in
@@ -28,6 +33,9 @@ pub const DISK_ROUND_BYTES: usize = 4 << 20;
 /// Most bytes that may wait for the disk thread in one cluster's queue; beyond
 /// it operations are refused.
 pub const DISK_QUEUE_BYTES_MAX: usize = 128 << 20;
+
+/// The shortest interval between two writes of the positions of several resting sites (S32).
+pub const POSITION_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The duration at which a pending write is reported in the status and the log.
 pub const DISK_SLOW_TIME: Duration = Duration::from_secs(2);

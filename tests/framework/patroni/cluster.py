@@ -559,6 +559,7 @@ class Cluster:
             leader = self.raft_leader()
             return (isinstance(status, dict) and leader
                     and status["leader"] == self.members[leader].raft_address
+                    and status["leader_commit_idx"] is not None
                     and status["last_applied"] >= status["leader_commit_idx"]
                     and (member is not self.witness or member.is_voter()))
 

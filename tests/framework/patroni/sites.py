@@ -5,6 +5,7 @@ import json
 import os
 import signal
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -32,14 +33,17 @@ def store_address(server: str, number: int) -> str:
 
 
 class SiteServers:
-    """The servers of the sites 1 to 254, whose witness is at `witness`."""
+    """The servers of the sites 1 to 254, whose witness is on the machine `witness`, or at the address `behind` it."""
 
-    def __init__(self, witness: Machine, folder: Path) -> None:
-        self._witness, self._folder = witness, folder / "sites"
+    def __init__(self, witness: Machine, folder: Path, behind: str | None = None) -> None:
+        self._witness_address, self._folder = behind or witness.address, folder / "sites"
         self._folder.mkdir()
         self.machine = witness.network.machine("sites", 30)
         self.machine.run("ip", "route", "add", "local", NETWORK, "dev", "lo")
         witness.run("ip", "route", "add", NETWORK, "via", self.machine.address)
+        if behind:
+            witness.run("sysctl", "-qw", "net.ipv4.ip_forward=1")
+            self.machine.run("ip", "route", "add", behind, "via", witness.address)
         self._host = Host(self.machine, self._folder, NEWEST)
         self._processes: dict[str, Process] = {}
         for server in SERVERS:
@@ -56,7 +60,7 @@ class SiteServers:
         """Runs `new-cluster`, and returns the directory that it creates."""
         directory = Path(tempfile.mkdtemp(dir=self._folder))
         hosts = [f"{it}={address(it, number)}" for it in SERVERS]
-        hosts.append(f"witness={self._witness.address}:{port or FIRST_PORT + number}")
+        hosts.append(f"witness={self._witness_address}:{port or FIRST_PORT + number}")
         command = [str(Path(paths.pg_witness()).resolve()), "new-cluster", name, *hosts, *options]
         command += ["--no-fast-failover", "--no-stall-failover"]
         subprocess.run(command, cwd=directory, check=True, stdout=subprocess.DEVNULL)
@@ -78,10 +82,27 @@ class SiteServers:
             self._host.path(f"/etc/{server}/conf.d/{site.name}.json").unlink()
         self._apply()
 
+    def run_patronis(self, count: int) -> None:
+        """Starts the stand-in for Patroni and PostgreSQL on the sites 1 to `count`."""
+        command = [sys.executable, "-m", "framework.patroni.idle_patronis", count]
+        environment = {"PYTHONPATH": str(paths.ROOT / "tests")}
+        self._processes["patronis"] = Process(command, self._folder / "patronis.log", self.machine, env=environment)
+
+    def kill(self, server: str) -> None:
+        """Ends that server of every site, until `resume`."""
+        self._processes.pop(server).kill()
+
+    def resume(self, server: str) -> None:
+        command = [*WITHOUT_PASSWORDS, "/usr/local/bin/pg-witness", "run", f"/etc/{server}/config"]
+        self._processes[server] = Process(command, self._folder / f"{server}.log", self.machine)
+
+    def state(self, server: str) -> Path:
+        """Returns the directory with that server's Raft state for every site."""
+        return Path(self._host.path(f"/var/lib/{server}"))
+
     def _apply(self) -> None:
         for server in SERVERS:
             if server in self._processes:
                 os.kill(self._processes[server].pid, signal.SIGHUP)
             else:
-                command = [*WITHOUT_PASSWORDS, "/usr/local/bin/pg-witness", "run", f"/etc/{server}/config"]
-                self._processes[server] = Process(command, self._folder / f"{server}.log", self.machine)
+                self.resume(server)

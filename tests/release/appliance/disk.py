@@ -58,6 +58,9 @@ class Disk:
             self.pending = []
             self.seen = bytearray(self.durable)
 
+    def note_write(self, offset, length):
+        """For subclasses that observe the writes."""
+
     def close(self):
         self._listener.close()
 
@@ -99,6 +102,7 @@ class Disk:
             if kind == READ:
                 answer = bytes(self.seen[offset:offset + length])
             elif kind == WRITE:
+                self.note_write(offset, length)
                 self.seen[offset:offset + length] = data
                 if flags & FUA:
                     self.durable[offset:offset + length] = data

@@ -85,6 +85,7 @@ impl Node {
             }
             Message::AppendEntries(_)
             | Message::TakingOver { .. }
+            | Message::Pause
             | Message::Keepalive
             | Message::Unknown => {}
         }

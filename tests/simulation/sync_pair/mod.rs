@@ -30,8 +30,8 @@ use crate::ha::name;
 use crate::oracle::{Violation, ensure};
 use crate::registry::Registry;
 pub use patroni::Step;
-pub use postgres::SLOW_REPLAY_TIME;
-use postgres::{Position, Postgres};
+use postgres::Postgres;
+pub use postgres::{Position, SLOW_REPLAY_TIME};
 
 /// The prefix of the cluster's keys.
 const PATH: &str = "/service/orders/";

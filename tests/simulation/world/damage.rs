@@ -14,6 +14,7 @@ use crate::incidents::Incident;
 use crate::journal;
 use crate::node::View;
 use crate::oracle::Violation;
+use crate::positions::Positions;
 
 /// The latency of a persistently slow link, in milliseconds. It is below the leader's reply
 /// timeout.
@@ -171,8 +172,14 @@ impl World {
             }
             Fault::BadSector => {
                 self.stop(n, true);
-                let after = self.rng.random_range(0..12);
-                self.members[n].disk().unwrap().fail_read(after);
+                let (member, after) = (self.members[n].as_ref(), self.rng.random_range(0..12));
+                match Positions::read(member).filter(|_| after % 2 == 0) {
+                    Some(_) => Positions::ALL
+                        .choose(&mut self.rng)
+                        .unwrap()
+                        .apply(member, &[]),
+                    None => member.disk().unwrap().fail_read(after),
+                }
                 self.forgets(n);
             }
             Fault::Lost(file) => {

@@ -7,7 +7,7 @@
 //! * `disks`: slow and unwritable disks;
 //! * `answers`, `troubles`: the failover verdict, and the faults under which it is tested;
 //! * `elections`: election time;
-//! * `batches`: a witness that gets its entries in batches;
+//! * `batches`, `rest`: a witness that gets its entries in batches, and one that crashes without having written them;
 //! * `releases`, `races`, `replay`: fast failover;
 //! * `old_primary`: the return of a former primary;
 //! * `recovery`: a lost quorum;
@@ -26,6 +26,7 @@ mod races;
 mod recovery;
 mod releases;
 mod replay;
+mod rest;
 mod reverts;
 mod sync_check;
 mod thin_line;
@@ -123,12 +124,16 @@ pub enum Script {
     FlappingPair,
     /// A commit needs a witness that has been getting batches.
     Batches,
+    /// A resting witness crashes, together with servers whose disks may be reverted or lost.
+    RestingWitnessCrashes,
+    /// A server's disk is reverted, and the other server returns after the Raft group has continued without it.
+    IntactServerReturns,
 }
 
 impl Script {
     /// Every script.
     #[allow(dead_code)] // Only `simulate` selects by name.
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 33] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::UplinkFails,
@@ -160,6 +165,8 @@ impl Script {
         Self::HandBack,
         Self::FlappingPair,
         Self::Batches,
+        Self::RestingWitnessCrashes,
+        Self::IntactServerReturns,
     ];
 }
 
@@ -235,6 +242,8 @@ impl World {
             Script::HandBack => self.hand_back(rows),
             Script::FlappingPair => self.flapping_pair(rows),
             Script::Batches => self.batches(rows),
+            Script::RestingWitnessCrashes => self.resting_witness_crashes(rows),
+            Script::IntactServerReturns => self.intact_server_returns(rows),
         }
     }
 

@@ -12,12 +12,12 @@
 //!   leader, because an earlier leader proves nothing.
 //! * The witness is orphaned, and a candidate has the same last entry.
 //! * The witness is diverged, and the cluster has long been committing without it. The log is then
-//!   archived under S13 (stale logs).
+//!   archived under S13 (stale logs). A server's member, for which Patroni waits, needs only one such commit.
 //! * An operator runs `reset` or `adopt`.
 
 use pysyncobj::address::Address;
 use pysyncobj::ids::{Entry, EntryId, LogIndex, Term};
-use pysyncobj::message::{Append, Message};
+use pysyncobj::message::{Append, AppendBody, Message};
 
 use super::bootstrap::OwnState;
 use super::stale_log::OtherLeader;
@@ -29,7 +29,7 @@ use crate::member::{Member, RebuildReason};
 use crate::raft::epoch::EpochId;
 use crate::raft::follower::{self, Divergence};
 use crate::raft::local_state::LocalState;
-use crate::raft::reconcile::{Finding, Reconciliation};
+use crate::raft::reconcile::{Finding, Reconciliation, is_outvoted};
 use crate::reactor::Instant;
 use crate::transport::connection::Connection;
 use crate::util::bugs::{Bug, planted};
@@ -228,7 +228,7 @@ impl Member {
         append: Append,
     ) {
         let Append { term, commit, body } = append;
-        self.consider_archiving_log(peer, term, commit);
+        self.consider_archiving_log(peer, term, commit, &body);
         // Record the leader for the status output, although we do not follow it.
         if term >= self.saved_term() {
             self.leaders.note(peer, term, self.now);
@@ -263,13 +263,27 @@ impl Member {
     }
 
     /// Requests archiving of our log if this leader, in any term, has long been committing beyond
-    /// our last entry (S13).
-    fn consider_archiving_log(&mut self, leader: &Address, term: Term, commit: LogIndex) {
-        let grace_period = self.peers.grace_period(leader);
-        let goes_on =
-            grace_period.supersedes_our_log(&self.local.borrow().log, term, commit, self.now);
+    /// our last entry, or has outvoted this server (S13).
+    fn consider_archiving_log(
+        &mut self,
+        leader: &Address,
+        term: Term,
+        commit: LogIndex,
+        body: &AppendBody,
+    ) {
+        let (goes_on, has_outvoted) = {
+            let log = &self.local.borrow().log;
+            let grace_period = self.peers.grace_period(leader);
+            let goes_on = grace_period.supersedes_our_log(log, term, commit, self.now);
+            let outvotes = |prev| is_outvoted(log, term, prev, commit);
+            let has_outvoted =
+                matches!(body, AppendBody::Entries { prev, .. } if prev.is_some_and(outvotes));
+            (goes_on, has_outvoted)
+        };
         // The log is not archived if this same append proves that the leader has our entries.
-        if goes_on && self.may_archive_log_for(leader) {
+        if (goes_on || (has_outvoted && self.rejoins_at_once(leader)))
+            && self.may_archive_log_for(leader)
+        {
             self.report(RebuildReason::LogAbandoned(OtherLeader {
                 address: leader.clone(),
                 term,
@@ -278,11 +292,17 @@ impl Member {
         }
     }
 
+    /// Returns `true` if this member serves Patroni, and its group never reuses a term.
+    fn rejoins_at_once(&self, leader: &Address) -> bool {
+        self.config.etcd3.is_some() && self.is_pg_witness_group() && self.peers.is_verified(leader)
+    }
+
     /// Returns `true` if our log may be archived in favour of this leader's. The leader's `status`
-    /// must confirm a commit index beyond our log, because the appends might come from another
-    /// cluster's node that is connected under its address.
+    /// must confirm its identity or a commit index beyond our log, because the appends might come from
+    /// another cluster's node that is connected under its address.
     pub(in crate::member) fn may_archive_log_for(&self, leader: &Address) -> bool {
-        self.is_behind(leader) && self.own_state().may_archive_log()
+        (self.is_behind(leader) || self.rejoins_at_once(leader))
+            && self.own_state().may_archive_log()
     }
 
     fn observe_entries(

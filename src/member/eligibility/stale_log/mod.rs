@@ -8,7 +8,7 @@
 
 use pysyncobj::address::Address;
 use pysyncobj::ids::{EntryId, LogIndex, Term};
-use pysyncobj::utility::{NodeState, StatusReply};
+use pysyncobj::utility::{NodeState, PG_WITNESS, StatusReply};
 
 use crate::disk::VoterStatus;
 use crate::member::peers::table::PeerTable;
@@ -28,10 +28,12 @@ pub struct OtherLeader {
 }
 
 impl OtherLeader {
-    /// Returns the leader named in a peer's `status`, with that peer's term and commit index.
+    /// Returns the leader named in a peer's `status`, with that peer's term and commit index. A quarantined
+    /// pg-witness names a leader that it does not follow, so its figures belong to another history.
     pub fn named_in(status: &StatusReply) -> Option<Self> {
+        let follows = status.leader_commit_idx.is_some() || !status.version.starts_with(PG_WITNESS);
         Some(Self {
-            address: status.leader.clone()?,
+            address: status.leader.clone().filter(|_| follows)?,
             term: status.raft_term,
             commit: status.commit_idx,
         })

@@ -280,6 +280,15 @@ fn peer_is_trusted_unless_its_status_shows_that_our_log_or_leadership_was_replac
     }
 }
 
+#[test]
+fn quarantined_peer_proves_nothing_about_the_leader_that_it_names() {
+    let mut shown = status("B", "A W", 60, 60, 60);
+    (shown.leader, shown.version) = (Some(address("A")), PG_WITNESS.into());
+    assert_eq!(OtherLeader::named_in(&shown), None);
+    shown.leader_commit_idx = Some(60);
+    assert!(OtherLeader::named_in(&shown).is_some());
+}
+
 /// Our log ends in term 5, in which we followed A.
 #[test]
 fn peer_counts_as_a_newly_found_leader_only_at_its_first_status_reply() {

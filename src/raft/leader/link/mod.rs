@@ -121,6 +121,7 @@ pub(super) enum Outgoing {
     SnapshotNeeded,
     Chunk(Chunk),
     Idle,
+    Pause,
 }
 
 /// The replication state of one connection in the current term.
@@ -150,6 +151,8 @@ pub(super) struct Link {
     acknowledges: bool,
     /// The time of the last append that carried entries up to the end of our log.
     completed_at: Instant,
+    /// The follower has been told to expect no heartbeat until the next batch.
+    is_paused: bool,
     sent_at: Option<Instant>,
     heard_at: Instant,
 }
@@ -170,6 +173,7 @@ impl Link {
             commit_sent: None,
             acknowledges: false,
             completed_at: now,
+            is_paused: false,
             sent_at: None,
             heard_at: now,
         }
@@ -411,7 +415,7 @@ impl Link {
             end == log.last().index && matches!(self.state, State::Replicate { .. });
         self.commit_sent = Some(log.commit());
         self.sent_at = Some(now);
-        self.short = false;
+        (self.short, self.is_paused) = (false, false);
         emit(Outgoing::Append { prev, end });
     }
 

@@ -1,10 +1,10 @@
-//! S32 (batches for the witness): a witness gets few appends and keeps true key ages, yet a commit that
-//! needs it hardly waits.
+//! S32 (the resting witness): a witness syncs once for each batch, also beside a slow or distant server, yet a commit
+//! that needs it hardly waits.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pg_witness::reactor::simulated;
+use pg_witness::reactor::simulated::{self, network};
 
 use super::{Measured, Role, Roles, Rows, World};
 use crate::oracle::{Violation, ensure};
@@ -13,13 +13,23 @@ const IDLE_TIME: Duration = Duration::from_secs(20);
 const STEP: Duration = Duration::from_millis(10);
 
 /// The time for which the leader waits for a late commit, and a few syncs.
-const WRITE_TIME_MAX: Duration = Duration::from_millis(250);
+const WRITE_TIME_MAX: Duration = Duration::from_millis(650);
 
 /// Two syncs, and the steps of the measurement.
 const FIRST_COMMIT_TIME_MAX: Duration = Duration::from_millis(100);
 
-/// The interval between the heartbeats from which the witness learns of a commit, with a margin.
-const AGE_ERROR_MAX: Duration = Duration::from_millis(300);
+/// The time between two batches, with a margin.
+const AGE_ERROR_MAX: Duration = Duration::from_millis(2_300);
+
+/// The condition of the server that follows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Follower {
+    Prompt,
+    /// The member's process is suspended for 0.25 s every 9 s.
+    Pausing,
+    /// A round trip to it takes 120 ms.
+    Distant,
+}
 
 /// The fault after which a commit needs the witness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,14 +49,15 @@ impl World {
             Need::LeaderLosesPower,
         ]);
         let delay = Duration::from_millis(rows.pick(&[150, 1]));
+        let condition = rows.pick(&[Follower::Prompt, Follower::Pausing, Follower::Distant]);
         let roles = self.stage(Role::Primary)?;
         let [leader, follower, _] = roles.0;
         self.set_uplink(|line| line.delay = delay..=delay);
         let loop_wait = &self.registry.patronis.loop_wait;
         loop_wait.set(Duration::from_millis(700));
         self.pass(IDLE_TIME)?;
-        let row = self.begin_row(format!("{need:?}, {delay:?} each way"));
-        self.check_idle(roles, delay, &row)?;
+        let row = self.begin_row(format!("{need:?}, {delay:?} each way, {condition:?}"));
+        self.check_idle(roles, delay, condition, &row)?;
         self.registry.patronis.take_longest_refresh();
         let slow = Duration::from_secs(2);
         match need {
@@ -67,25 +78,49 @@ impl World {
         })
     }
 
-    /// Counts the appends to the witness. Its leader key must expire when the leader's did at the same log index.
-    fn check_idle(&mut self, roles: Roles, delay: Duration, row: &str) -> Result<(), Violation> {
-        let [leader, _, witness] = roles.0;
-        let (mut ends, mut expiries) = (BTreeSet::new(), BTreeMap::new());
+    /// Counts the witness's syncs. Its leader key must expire at most one batch later than the leader's did at the same
+    /// log index.
+    fn check_idle(
+        &mut self,
+        roles: Roles,
+        delay: Duration,
+        condition: Follower,
+        row: &str,
+    ) -> Result<(), Violation> {
+        let ([leader, _, witness], [first, second, _]) = (roles.0, self.hosts_of(roles));
+        let set_distance = |delay: Duration| {
+            network::set_line(first, second, |line| line.delay = delay..=delay);
+            network::set_line(second, first, |line| line.delay = delay..=delay);
+        };
+        if condition == Follower::Distant {
+            set_distance(Duration::from_millis(60));
+        }
+        let disk = self.members[witness].disk().unwrap().clone();
+        let (syncs, mut expiries) = (disk.syncs(), BTreeMap::new());
         let end = simulated::passed() + IDLE_TIME;
-        while simulated::passed() < end {
+        for step in 0.. {
+            if simulated::passed() >= end {
+                break;
+            } else if condition == Follower::Pausing && step % 180 == 20 {
+                self.nodes.freeze(second);
+                self.pass(Duration::from_millis(250))?;
+                self.nodes.thaw(second);
+            }
             self.pass(STEP * 5)?;
             let [ours, theirs] = [leader, witness].map(|n| self.members[n].view().unwrap());
-            ends.insert(theirs.end);
             expiries.insert(ours.applied, self.leader_key_expiry(leader));
             if let Some(expiry) = expiries.get(&theirs.applied) {
-                let error = self.leader_key_expiry(witness).abs_diff(*expiry);
-                ensure(error <= AGE_ERROR_MAX + delay, || {
-                    format!("S32: {row}: the age of the leader key is wrong by {error:?}")
-                })?;
+                let error = (self.leader_key_expiry(witness) + STEP * 15).checked_sub(*expiry);
+                ensure(
+                    error.is_some_and(|it| it <= AGE_ERROR_MAX + STEP * 15 + delay),
+                    || format!("S32: {row}: the age of the leader key is wrong by {error:?}"),
+                )?;
             }
         }
-        ensure((9..=11).contains(&ends.len()), || {
-            format!("S32: {row}: the witness has got {} appends", ends.len())
+        set_distance(Duration::from_millis(1));
+        let syncs = disk.syncs() - syncs;
+        ensure((9..=10).contains(&syncs), || {
+            format!("S32: {row}: the witness has synced {syncs} times")
         })
     }
 

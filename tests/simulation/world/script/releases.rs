@@ -63,7 +63,12 @@ impl World {
         let [ttl, loop_wait, retry_timeout] = TIMERS_S.choose(&mut self.rng).unwrap().map(seconds);
         let has_login = matches!(
             self.plan.script,
-            Some(Script::ServerReturns | Script::MarkedPrimaryFalters)
+            Some(
+                Script::ServerReturns
+                    | Script::MarkedPrimaryFalters
+                    | Script::RestingWitnessCrashes
+                    | Script::IntactServerReturns
+            )
         );
         let settings = Settings {
             ttl,

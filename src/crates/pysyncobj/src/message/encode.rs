@@ -73,6 +73,7 @@ impl Encode for Message {
                 begin(w, "taking_over");
                 number(w, "term", term.get());
             }
+            Self::Pause => begin(w, "pause"),
             Self::Keepalive => begin(w, "keepalive"),
             // Never made by us; Python ignores it like any unknown type.
             Self::Unknown => begin(w, "unknown"),

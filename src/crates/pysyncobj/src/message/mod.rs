@@ -98,6 +98,9 @@ pub enum Message {
         /// The leader's term.
         term: Term,
     },
+    /// The leader may send nothing until its next batch. Sent only to a witness that has announced
+    /// `takes_pauses`.
+    Pause,
     /// Sent only by pg-witness: Python ignores this type, but it keeps the peer's read
     /// timeout from expiring on a silent connection (H11).
     Keepalive,
@@ -275,6 +278,7 @@ impl Message {
             "taking_over" => Self::TakingOver {
                 term: term(value, "term")?,
             },
+            "pause" => Self::Pause,
             "keepalive" => Self::Keepalive,
             _ => Self::Unknown,
         })

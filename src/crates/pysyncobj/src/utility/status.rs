@@ -346,6 +346,8 @@ pub struct ExtendedStatus {
     pub password: PasswordReport,
     /// True if the node is a witness to which a leader may send its entries in batches.
     pub takes_batches: bool,
+    /// True if that witness needs no heartbeats between two batches.
+    pub takes_pauses: bool,
 }
 
 impl ExtendedStatus {
@@ -359,6 +361,7 @@ impl ExtendedStatus {
             latencies: Latencies::decode(value, &reply.partners),
             password: PasswordReport::decode(value),
             takes_batches: value.get("takes_batches").is_some_and(Value::truthy),
+            takes_pauses: value.get("takes_pauses").is_some_and(Value::truthy),
             reply,
             certificates: text(value.get("etcd3_certificates")).map(Into::into),
             primaries: text(value.get("primaries")).map(Into::into),
@@ -372,8 +375,12 @@ impl Encode for ExtendedStatus {
         self.reply.encode_entries(w);
         self.latencies.encode_entries(w);
         self.password.encode_entries(w);
-        if self.takes_batches {
-            w.str("takes_batches");
+        let flags = [
+            ("takes_batches", self.takes_batches),
+            ("takes_pauses", self.takes_pauses),
+        ];
+        for (key, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
+            w.str(key);
             w.bool(true);
         }
         if let Some(certificates) = &self.certificates {

@@ -152,6 +152,7 @@ fn text(action: &Action) -> String {
             format!("chunk {}..{}{marks}", data.start, data.end)
         }
         Action::SnapshotIdle { .. } => "idle".to_owned(),
+        Action::Pause { .. } => "pause".to_owned(),
         Action::Close { conn, reason, .. } => format!("close {}: {reason:?}", conn.0),
     }
 }

@@ -59,6 +59,7 @@ impl World {
                     conn,
                 )
             }
+            Action::Pause { .. } => panic!("only a witness gets batches"),
             Action::SnapshotIdle { peer, conn } => (Message::Idle { term }, peer, conn),
             Action::Close { peer, conn, reason } => {
                 match reason {

@@ -1,5 +1,5 @@
-"""Stands in for Patroni and PostgreSQL on both servers of idle sites: `idle_patronis.py COUNT`, on the machine of
-`framework/patroni/sites.py`. It writes to each DCS at the rate of the README's cluster, and answers the witness's probes."""
+"""Stands in for Patroni and PostgreSQL on both servers of idle sites: `idle_patronis COUNT`, on the machine of
+`sites.py`. It writes to each DCS at the rate of the README's cluster, and answers the witness's probes."""
 
 import asyncio
 import base64
@@ -8,10 +8,11 @@ import random
 import struct
 import sys
 import time
+from contextlib import suppress
 from typing import Any
 
-from framework.patroni.node import POSTGRES_PORT, REST_PORT, STORE_PORT
-from framework.patroni.sites import SERVERS, address, store_address
+from .node import POSTGRES_PORT, REST_PORT, STORE_PORT
+from .sites import SERVERS, address, store_address
 
 LOOP_WAIT_S, TTL_S = 2, 20
 CONFIG = {"ttl": TTL_S, "loop_wait": LOOP_WAIT_S, "retry_timeout": 9, "failsafe_mode": True, "synchronous_mode": True}
@@ -29,6 +30,12 @@ def encoded(value: object) -> str:
 
 def role(server: str) -> dict[str, str]:
     return {"role": "primary"} if server == "pg1" else {"role": "replica", "replication_state": "streaming"}
+
+
+async def supervise(server: str, number: int) -> None:
+    while True:
+        with suppress(OSError, EOFError, AssertionError):
+            await run_patroni(server, number)
 
 
 async def run_patroni(server: str, number: int) -> None:
@@ -116,7 +123,7 @@ async def answer_probe(reader: asyncio.StreamReader, writer: asyncio.StreamWrite
 async def main(count: int) -> None:
     for port in POSTGRES_PORT, REST_PORT:
         await asyncio.start_server(answer_probe, "0.0.0.0", port)
-    await asyncio.gather(*(run_patroni(server, number + 1) for number in range(count) for server in SERVERS))
+    await asyncio.gather(*(supervise(server, number + 1) for number in range(count) for server in SERVERS))
 
 
 if __name__ == "__main__":
