@@ -34,7 +34,10 @@ const FAT_OPTIONS: &CStr = c"uid=1000,gid=1000,umask=0077,iocharset=ascii";
 
 /// A damaged file system becomes read-only. The witness then reports that it cannot
 /// write, and gives no vote.
-const EXT4_OPTIONS: &CStr = c"errors=remount-ro";
+///
+/// By default, the journal records the new time of a written file every 5 s, which wears the card. `lazytime` does not
+/// prevent that in Linux 6.12. Whatever must be durable is synced, which commits the journal at once if necessary.
+const EXT4_OPTIONS: &CStr = c"errors=remount-ro,commit=120";
 
 /// Mounts the kernel's file systems. Errors are ignored: nothing can be logged without
 /// them, and later steps fail visibly.
