@@ -13,6 +13,7 @@ use pysyncobj::Key;
 
 use super::certificates::Certificates;
 use crate::api::etcd3;
+use crate::appliance::host;
 use crate::config::{ClusterChange, ClusterConfig};
 use crate::disk::Worker;
 use crate::driver::Driver;
@@ -32,7 +33,7 @@ const PASSWORD_WINDOW: Duration = Duration::from_secs(3600);
 /// Pause before a cluster that could not start is tried again.
 const RESTART_PAUSE: Duration = Duration::from_secs(10);
 
-/// How long the start waits for the other clusters once one runs. Their keys are derived one at a time,
+/// How long the start waits for the other clusters once one runs. Their keys are derived a few at a time,
 /// which can outlast the start timeout of systemd or of an appliance's watchdog.
 const START_WAIT_MAX: Duration = Duration::from_secs(10);
 
@@ -183,8 +184,13 @@ impl RunningClusters {
                     new.push((cluster, None));
                 }
                 ClusterChange::Remove { name } => {
+                    let state = if host::is_board() {
+                        "is deleted"
+                    } else {
+                        "stays on disk"
+                    };
                     log::info!(
-                        "{name}: cluster removed from the configuration; its Raft state stays on disk"
+                        "{name}: cluster removed from the configuration; its Raft state {state}"
                     );
                     ended.extend(self.take(&name));
                     removed.push(name);

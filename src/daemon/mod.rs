@@ -21,12 +21,12 @@ use self::signals::{Signal, Signals};
 use crate::api::http;
 use crate::api::http::site::{ConfiguredCluster, Site};
 use crate::api::notify::{ClusterNotifier, NotifierSources};
-use crate::appliance::host;
 use crate::appliance::update::TRIAL_STATE;
+use crate::appliance::{host, remote};
 use crate::config::{
     self, Config, ConfigSource, Env, HttpConfig, ReloadPlan, SelectionRules, Source, reload,
 };
-use crate::disk::Worker;
+use crate::disk::{self, Worker};
 use crate::driver::state_claim;
 use crate::failover::{ConfigurationReport, Note};
 use crate::probe::Prober;
@@ -108,6 +108,7 @@ async fn serve(config: Config, source: ConfigSource, describe: Describe) -> Resu
     let sandbox = Sandbox::enter(&config);
     let worker = Worker::start()
         .map_err(|error| format!("cannot start the thread for disk writes: {error}"))?;
+    let _awake = updates::stay_awake_on_trial(worker.clone());
     let notify = Rc::new(ServiceNotifier::new(&Env::of_process()));
     let certificates = Rc::new(Certificates::default());
     let loaded = certificates.load(&config, &config).await;
@@ -238,10 +239,18 @@ async fn stop_engines_when_told(clusters: RunningClusters) {
 
 /// Reads the configuration for a reload, without the `refused` files.
 async fn read_again(
-    source: ConfigSource,
+    mut source: ConfigSource,
     running: Config,
     refused: Vec<(PathBuf, String)>,
 ) -> Result<Config, String> {
+    // An appliance reloads only what PID 1 has received, even if it has started from the card.
+    if host::is_board() {
+        source.file = Some(
+            [remote::UNPACKED, remote::CURRENT, remote::CONFIGURATION]
+                .iter()
+                .collect(),
+        );
+    }
     // Reading may block on a disk or a name server, which must not delay Raft on this thread.
     let read = smol::unblock(move || {
         let rules = SelectionRules {
@@ -250,7 +259,7 @@ async fn read_again(
             refused: &refused,
         };
         let mut config = config::load_usable(&source, &Env::of_process(), rules)?;
-        crate::disk::relocation::redirect(&mut config.clusters);
+        disk::relocation::redirect(&mut config.clusters);
         Ok::<_, config::ConfigError>(config)
     });
     read.await.map_err(|error| error.to_string())
@@ -463,9 +472,22 @@ impl Witness {
         }
         let summary = plan.summary();
         let names: Vec<String> = new.cluster_names().collect();
-        *self.config.borrow_mut() = new;
+        let old = self.config.replace(new);
         self.review(None);
         self.clusters.change(plan.clusters, &names).await;
+        // An appliance has no shell in which an operator could do this, and little space.
+        for removed in old
+            .clusters
+            .into_iter()
+            .filter(|it| host::is_board() && !names.contains(&it.name))
+        {
+            if let Err(error) = smol::unblock(move || disk::remove_state(&removed.data_dir)).await {
+                log::warn!(
+                    "{}: cannot delete the state of the removed cluster: {error}",
+                    removed.name
+                );
+            }
+        }
         if plan.http_changed {
             self.serve_http();
         }

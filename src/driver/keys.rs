@@ -1,31 +1,38 @@
 //! Derives the encryption keys from the Raft passwords.
 //!
 //! A derivation takes seconds on slow hardware, so it runs on the thread pool, never on the Raft thread.
-//! Only one runs at a time: hundreds would take the CPU from the running clusters and the pool from name
+//! They leave one core free: hundreds at once would take the CPU from the running clusters and the pool from name
 //! resolution, and none would finish early.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+use std::thread::available_parallelism;
 
 use pysyncobj::Key;
-use smol::lock::Mutex;
+use smol::lock::Semaphore;
 
 use crate::util::secret::Secret;
 
-/// The locks that order the derivations of this process.
-static QUEUE: Queue = Queue::new();
+/// The most derivations at a time, which is all that a Raspberry Pi can spare.
+const AT_ONCE_MAX: usize = 3;
+
+/// Orders the derivations of this process.
+static QUEUE: LazyLock<Queue> = LazyLock::new(|| {
+    let spare_cores = available_parallelism().map_or(0, |it| it.get() - 1);
+    Queue::new(spare_cores.clamp(1, AT_ONCE_MAX))
+});
 
 struct Queue {
-    /// Held by the ordinary job that runs, or is the next to run.
-    ordinary: Mutex<()>,
-    /// Held by the job that runs.
-    running: Mutex<()>,
+    /// Held by the ordinary jobs that run, or are the next to run.
+    ordinary: Semaphore,
+    /// Held by the jobs that run.
+    running: Semaphore,
 }
 
 impl Queue {
-    const fn new() -> Self {
+    const fn new(at_once: usize) -> Self {
         Self {
-            ordinary: Mutex::new(()),
-            running: Mutex::new(()),
+            ordinary: Semaphore::new(at_once),
+            running: Semaphore::new(at_once),
         }
     }
 
@@ -38,11 +45,11 @@ impl Queue {
         let _place = if is_urgent {
             None
         } else {
-            Some(self.ordinary.lock().await)
+            Some(self.ordinary.acquire().await)
         };
-        let running = self.running.lock().await;
+        let running = self.running.acquire().await;
         smol::unblock(move || {
-            // The thread holds the lock, because it continues if the caller is cancelled.
+            // The thread holds the permit, because it continues if the caller is cancelled.
             let _running = running;
             job()
         })
@@ -80,7 +87,7 @@ mod tests {
 
     #[test]
     fn jobs_run_one_at_a_time_and_an_urgent_one_overtakes() {
-        static QUEUE: Queue = Queue::new();
+        static QUEUE: Queue = Queue::new(1);
         let (record, recorded) = mpsc::channel();
         let (release, released) = mpsc::channel();
         let start = |name: &'static str, wait: Option<mpsc::Receiver<()>>| {

@@ -83,7 +83,8 @@ impl Machine {
         }
     }
 
-    fn start_services(&mut self, config: &Config) {
+    /// Applies the settings that concern PID 1. The services start only once.
+    pub(super) fn start_services(&mut self, config: &Config) {
         logging::set_level(config.log.level);
         self.lints = CardLints::of(config);
         self.services.expect(self.lints.self_addrs.clone());

@@ -387,14 +387,24 @@ impl Machine {
     }
 
     fn serve_remote(&mut self) {
-        if let Some(remote) = &mut self.remote {
-            remote.serve(&mut remote::Context {
-                env: &self.env,
-                notes: &self.notes,
-                witness: &mut self.witness,
-                is_updating: self.updates.as_ref().is_some_and(Updates::is_installing),
-                meanwhile: &mut || self.watchdog.feed(),
-            });
+        let Some(remote) = &mut self.remote else {
+            return;
+        };
+        let has_served = remote.serve(&mut remote::Context {
+            env: &self.env,
+            notes: &self.notes,
+            witness: &mut self.witness,
+            is_updating: self.updates.as_ref().is_some_and(Updates::is_installing),
+            meanwhile: &mut || self.watchdog.feed(),
+        });
+        if has_served {
+            let (config, file) = remote.current();
+            let config = config.clone();
+            self.config_file = file.into();
+            self.start_services(&config);
+            if let Some(updates) = &mut self.updates {
+                updates.set_clusters(config.clusters);
+            }
         }
     }
 

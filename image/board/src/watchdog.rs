@@ -19,8 +19,7 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(10);
 /// `WATCHDOG_USEC`.
 pub const HEARTBEAT_TIME_MAX: Duration = Duration::from_secs(4);
 
-/// How long the witness may take to derive its keys and read its logs. This suffices on a slow card
-/// too, because the data partition has space for thirty clusters at most: 2 MB for each, of 64.
+/// How long the witness may take to read the logs of all clusters, and to derive the key of the first.
 pub const START_TIME_MAX: Duration = Duration::from_secs(180);
 
 /// State of the witness, which decides whether to feed the watchdog.

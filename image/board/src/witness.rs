@@ -213,6 +213,13 @@ impl WitnessProcess {
         command::run(command.arg("--").args(operands), meanwhile)
     }
 
+    /// Makes the process read the received configuration.
+    pub fn reload(&self) {
+        if let Some((pid, _)) = self.running {
+            let _ = kill_process(pid, Signal::HUP);
+        }
+    }
+
     /// Stops the process, which is then due at once.
     pub fn interrupt(&mut self, meanwhile: &mut dyn FnMut()) {
         self.stop(END_TIME_MAX, meanwhile);

@@ -23,6 +23,9 @@ pub const DIRECTORY: &str = "/data/remote";
 /// The directory in RAM into which PID 1 unpacks configurations, one in each subdirectory.
 pub const UNPACKED: &str = "/run/appliance/received";
 
+/// The subdirectory of the configuration in effect. PID 1 replaces it before it makes the witness reload.
+pub const CURRENT: &str = "current";
+
 /// The file with the [`RemoteState`].
 pub const STATE: &str = "/run/appliance/remote";
 

@@ -30,6 +30,8 @@ pub struct Request {
 pub enum Operation {
     /// Reboot with these files, and roll back unless they are confirmed within this time.
     Configure(Duration, Files),
+    /// Switch to these files at once, if they add or remove no cluster but the one with this name, and change no other.
+    ChangeSite(String, Files),
     /// Keep the configuration on trial, which the request with this fingerprint has delivered.
     Confirm(Fingerprint),
     /// Run `adopt` for this cluster.
@@ -49,6 +51,7 @@ impl Request {
             Operation::Configure(time, files) => {
                 ("configure", time.as_secs().to_string(), &files[..])
             }
+            Operation::ChangeSite(cluster, files) => ("change-site", cluster.clone(), &files[..]),
             Operation::Confirm(request) => ("confirm", request.to_string(), &[][..]),
             Operation::Adopt(cluster) => ("adopt", cluster.clone(), &[][..]),
             Operation::Reset(cluster) => ("reset", cluster.clone(), &[][..]),
@@ -73,6 +76,7 @@ impl Request {
                 let time = Duration::from_secs(seconds.parse::<u32>().ok()?.into());
                 Operation::Configure(time, fields.files()?)
             }
+            ("change-site", cluster) => Operation::ChangeSite(cluster.into(), fields.files()?),
             ("confirm", request) => Operation::Confirm(request.parse().ok()?),
             ("adopt", cluster) => Operation::Adopt(cluster.into()),
             ("reset", cluster) => Operation::Reset(cluster.into()),

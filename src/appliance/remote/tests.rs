@@ -32,6 +32,10 @@ fn keys_from_their_files_open_each_request() {
     for sent in [
         configure(&[CONFIGURATION, "hosts"]),
         request(Operation::Confirm(Fingerprint::of(b"request"))),
+        request(Operation::ChangeSite(
+            "shop".into(),
+            vec![("hosts".into(), vec![1].into())],
+        )),
         request(Operation::Adopt("orders".into())),
         request(Operation::Reset("two words".into())),
     ] {

@@ -36,14 +36,10 @@ pub(super) struct Directory {
 
 impl Directory {
     pub fn read(args: &ApplianceArgs, env: &Env) -> Result<Self, Failure> {
-        // The variables of this host do not apply to the appliance.
-        let card = Env::default()
-            .with(ON_A_BOARD, "1")
-            .with_card(args.directory());
         let source = ConfigSource::named(Some(args.directory().join(CONFIGURATION)));
         let password = |file: &Path| config::read_password(file, "--password-file", env);
         Ok(Self {
-            config: config::load(&source, &card)?,
+            config: config::load(&source, &on_card(args.directory()))?,
             key: read_key(&key_file(args)).map_err(Failure::Failed)?,
             current_password: args.password_file.as_deref().map(password).transpose()?,
             path: args.directory().into(),
@@ -69,8 +65,26 @@ impl Directory {
         })
     }
 
-    pub fn current_keys(&self, cluster: &ClusterConfig) -> Vec<Arc<Key>> {
-        keys_of(self.current_password.as_ref().or(cluster.password.as_ref()))
+    /// Returns the port at which the appliance serves `cluster` now.
+    pub fn port(&self, args: &ApplianceArgs, cluster: &ClusterConfig) -> Port {
+        Port {
+            address: (args.address.as_ref().unwrap_or(&cluster.self_addr)).clone(),
+            keys: keys_of(self.current_password.as_ref().or(cluster.password.as_ref())),
+        }
+    }
+
+    /// Returns the path of the configuration file.
+    pub fn file(&self) -> PathBuf {
+        self.path.join(CONFIGURATION)
+    }
+
+    /// Returns the configuration that the directory would have with `text` in that file.
+    pub fn config_with(&self, text: &str) -> Result<Config, String> {
+        Ok(config::load_unwritten(
+            &self.file(),
+            text,
+            &on_card(&self.path),
+        )?)
     }
 
     /// Returns the name and the port of each cluster but `asked`, which the appliance serves at `current`.
@@ -150,7 +164,12 @@ impl Directory {
     }
 }
 
-fn keys_of(password: Option<&Secret>) -> Vec<Arc<Key>> {
+/// The variables of this host do not apply to the appliance.
+fn on_card(directory: &Path) -> Env {
+    Env::default().with(ON_A_BOARD, "1").with_card(directory)
+}
+
+pub(super) fn keys_of(password: Option<&Secret>) -> Vec<Arc<Key>> {
     let derive = |it: &Secret| Arc::new(Key::derive(it.expose()));
     password.map(derive).into_iter().collect()
 }

@@ -4,6 +4,7 @@
 //! * `directory`: the operator's copy of the appliance's files, and the keys;
 //! * `exchange`: one request and its receipt;
 //! * `quorum`: the check of each cluster before the reboot;
+//! * `sites`: adds and removes a site;
 //! * `trial`: the confirmation of a new configuration after the reboot.
 
 use std::path::{Path, PathBuf};
@@ -26,6 +27,7 @@ use crate::reactor;
 pub(super) mod directory;
 mod exchange;
 mod quorum;
+mod sites;
 mod trial;
 
 #[derive(Debug, clap::Args)]
@@ -59,6 +61,16 @@ enum Action {
         #[arg(long = "force")]
         is_forced: bool,
     },
+    /// Add the cluster whose witness's files new-cluster has written to SITE, without a reboot.
+    AddSite { directory: PathBuf, site: PathBuf },
+    /// Remove the cluster NAME and delete its state, without a reboot.
+    RemoveSite {
+        directory: PathBuf,
+        name: String,
+        /// Remove the cluster even if it then has no quorum.
+        #[arg(long = "force")]
+        is_forced: bool,
+    },
     /// Run adopt on it.
     Adopt {
         directory: PathBuf,
@@ -74,6 +86,8 @@ enum Action {
 impl ApplianceArgs {
     fn directory(&self) -> &Path {
         let (Action::Configure { directory, .. }
+        | Action::AddSite { directory, .. }
+        | Action::RemoveSite { directory, .. }
         | Action::Adopt { directory, .. }
         | Action::Reset { directory }
         | Action::NewKey { directory }) = &self.action;
@@ -89,7 +103,13 @@ pub(super) fn main(args: &ApplianceArgs, env: &Env) -> Result<(), Failure> {
         directory::create_keys(args)
     } else {
         let directory = Directory::read(args, env)?;
-        reactor::block_on(send(args, &directory))
+        match &args.action {
+            Action::AddSite { site, .. } => reactor::block_on(sites::add(args, &directory, site)),
+            Action::RemoveSite {
+                name, is_forced, ..
+            } => reactor::block_on(sites::remove(args, &directory, name, *is_forced)),
+            _ => reactor::block_on(send(args, &directory)),
+        }
     };
     print(&(sentence.map_err(Failure::Failed)? + "\n"));
     Ok(())
@@ -97,10 +117,7 @@ pub(super) fn main(args: &ApplianceArgs, env: &Env) -> Result<(), Failure> {
 
 async fn send(args: &ApplianceArgs, directory: &Directory) -> Result<String, String> {
     let cluster = directory.cluster(args)?;
-    let port = Port {
-        address: (args.address.as_ref().unwrap_or(&cluster.self_addr)).clone(),
-        keys: directory.current_keys(cluster),
-    };
+    let port = directory.port(args, cluster);
     let status = port.status().await?;
     let exchange = Exchange::new(directory, &port);
     let name = cluster.name.clone();

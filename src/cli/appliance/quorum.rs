@@ -52,7 +52,7 @@ pub(super) async fn check_reboot(
 }
 
 /// Tries each key, because the cluster's password may be about to change.
-async fn witness_status(port: &Port) -> Option<StatusReply> {
+pub(super) async fn witness_status(port: &Port) -> Option<StatusReply> {
     let keys = port.keys.chunks(1);
     for key in keys.chain(port.keys.is_empty().then_some([].as_slice())) {
         let reply = ask(&port.address, key, UtilityRequest::Status, STATUS_TIME_MAX).await;

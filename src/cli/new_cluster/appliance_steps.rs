@@ -12,7 +12,10 @@ use crate::appliance::remote::keys::OPERATOR_KEY_FILE;
 pub(super) fn text(cluster: &NewCluster, network: Option<&StaticAddress>) -> String {
     let NewHost { name, address, .. } = &cluster.witness;
     let directory = format!("{}/{name}", cluster.directory());
-    let mut text = String::new();
+    let mut text = format!(
+        "\nIf {address} is an appliance that already runs, skip its steps below, and run\n\
+         pg-witness appliance add-site DIRECTORY {directory}, where DIRECTORY is your copy of its files.\n"
+    );
     if cluster.hosts().iter().any(|it| it.address.is_name()) {
         text += &format!(
             "\nSo that the appliance needs no DNS, write a line ADDRESS NAME for each host name into\n\

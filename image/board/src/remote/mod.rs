@@ -2,7 +2,8 @@
 //!
 //! A new configuration is validated, stored, and tried by a reboot. It becomes permanent when the
 //! sender reaches the appliance again and confirms it. Otherwise another reboot restores the previous
-//! one. `adopt` and `reset` run once, and are never rolled back.
+//! one. A site is added or removed by a reload, which leaves the other sites running. That, `adopt` and
+//! `reset` run once, and are never rolled back.
 //!
 //! * `challenge`: the protection against replayed and withheld requests;
 //! * `rules`: which requests are accepted;
@@ -16,7 +17,7 @@ use std::time::{Duration, Instant};
 use pg_witness::appliance::host;
 use pg_witness::appliance::remote::keys::{APPLIANCE_KEY_FILE, ApplianceKey};
 use pg_witness::appliance::remote::request::{Files, Operation};
-use pg_witness::appliance::remote::{self, CONFIGURATION, RemoteState};
+use pg_witness::appliance::remote::{self, CONFIGURATION, CURRENT, RemoteState};
 use pg_witness::appliance::update::Inbox;
 use pg_witness::appliance::update::build::Fingerprint;
 use pg_witness::appliance::update::events::{UpdateEvent, UpdateStep};
@@ -100,7 +101,7 @@ impl Remote {
     /// its file.
     pub fn choose(&mut self, env: &Env, notes: &Notes) -> (Config, PathBuf) {
         let next = self.store.take_next(&self.key);
-        if let Some(record) = next.filter(|it| self.activate(it, env)) {
+        if let Some(record) = next.filter(|it| self.activate(it.id, &it.files, env)) {
             let seconds = record.trial_time.as_secs();
             let sentence = format!(
                 "A new configuration is on trial, and is rolled back unless its sender confirms it within {seconds} s."
@@ -115,7 +116,7 @@ impl Remote {
                 notes.say(Topic::Remote, ROLLED_BACK);
                 self.answer(id, UpdateStep::Refused, ROLLED_BACK.into());
             }
-            if kept.is_some_and(|it| !self.activate(&it, env)) {
+            if kept.is_some_and(|it| !self.activate(it.id, &it.files, env)) {
                 let sentence = "The remotely sent configuration cannot be used, so the configuration on the \
                      card is in effect. The log shows the cause.";
                 notes.say(Topic::Remote, sentence);
@@ -125,11 +126,11 @@ impl Remote {
         (self.config.clone(), self.file.clone())
     }
 
-    /// Makes a record the configuration in effect. Returns `false` if it is invalid.
-    fn activate(&mut self, record: &Record, env: &Env) -> bool {
-        match Unpacked::new("current", &record.files, env) {
+    /// Makes the files of the request `id` the configuration in effect. Returns `false` if they are invalid.
+    fn activate(&mut self, id: Fingerprint, files: &Files, env: &Env) -> bool {
+        match Unpacked::new(CURRENT, files, env) {
             Ok(unpacked) => {
-                log::info!("using the received configuration {}", record.id);
+                log::info!("using the received configuration {id}");
                 mounts::link_hosts(&unpacked.directory);
                 (self.file, self.config) = (unpacked.file(), unpacked.config);
                 true
@@ -151,20 +152,26 @@ impl Remote {
         self.reboot_at.is_some_and(|at| now >= at)
     }
 
-    /// Renews the challenge, and carries out the request that the witness has received, if there is one.
-    pub fn serve(&mut self, context: &mut Context<'_>) {
+    /// Returns the configuration in effect, and its file.
+    pub fn current(&self) -> (&Config, &Path) {
+        (&self.config, &self.file)
+    }
+
+    /// Renews the challenge, and carries out the request that the witness has received, if there is one. Returns
+    /// `true` after such a request, which may have changed the [`Self::current`] configuration.
+    pub fn serve(&mut self, context: &mut Context<'_>) -> bool {
         if self.challenge.renew(rand::random, Instant::now()) {
             self.publish();
         }
         let inbox = Inbox::new(&self.store.directory).complete();
         let Some(sealed) = files::read(&inbox) else {
-            return;
+            return false;
         };
         let _ = fs::remove_file(inbox);
         let id = Fingerprint::of(&sealed);
         // The sender repeats an upload whose acknowledgement was lost.
         if self.receipt.as_ref().is_some_and(|it| it.signature == id) {
-            return;
+            return false;
         }
         let (step, sentence) = self.carry_out(&sealed, context).unwrap_or_else(|why| {
             (
@@ -175,6 +182,7 @@ impl Remote {
         log::warn!("remote administration: {sentence}");
         self.answer(id, step, sentence);
         self.publish();
+        true
     }
 
     fn carry_out(
@@ -194,6 +202,7 @@ impl Remote {
                 Err("an update is being installed; repeat the command afterwards".into())
             }
             Operation::Configure(_, files) => self.accept(sealed, &files, context),
+            Operation::ChangeSite(site, files) => self.change_site(sealed, &site, &files, context),
             Operation::Adopt(cluster) => {
                 self.repair(&["adopt", "--accept-loss"], &cluster, context)
             }
@@ -201,18 +210,50 @@ impl Remote {
         }
     }
 
-    /// Validates a configuration, with the witness's binary too, and schedules its trial.
+    /// Validates a configuration, with the witness's binary too.
+    fn validate(&self, files: &Files, context: &mut Context<'_>) -> Result<Config, String> {
+        let new = Unpacked::new("candidate", files, context.env)?;
+        rules::check_change(&self.config, &new.config, self.factory_reset.as_deref())?;
+        (context.witness)
+            .run_command(&["check-config"], &new.file(), &[], context.meanwhile)
+            .map_err(|error| new.relative(&error))?;
+        Ok(new.config)
+    }
+
+    /// Makes a configuration permanent that adds or removes `site`, and has the witness reload it.
+    fn change_site(
+        &mut self,
+        sealed: &[u8],
+        site: &str,
+        files: &Files,
+        context: &mut Context<'_>,
+    ) -> Result<(UpdateStep, String), String> {
+        let new = self.validate(files, context)?;
+        rules::check_site_change(&self.config, &new, site)?;
+        let hosts = files.iter().find(|(name, _)| name == "hosts");
+        let old_hosts = files::read(Path::new("/etc/hosts")).unwrap_or_default();
+        rules::check_hosts(&old_hosts, hosts.map_or(&[], |(_, it)| it))?;
+        (self.store.put_kept(sealed, files))
+            .map_err(|error| format!("it cannot be stored: {error}"))?;
+        if !self.activate(Fingerprint::of(sealed), files, context.env) {
+            return Err(
+                "it is stored, but takes effect only at the next boot; the log shows the cause"
+                    .into(),
+            );
+        }
+        context.witness.reload();
+        let sentence = format!("The number of sites is now {}.", new.clusters.len());
+        Ok((UpdateStep::Installed, sentence))
+    }
+
+    /// Schedules the trial of a valid configuration.
     fn accept(
         &mut self,
         sealed: &[u8],
         files: &Files,
         context: &mut Context<'_>,
     ) -> Result<(UpdateStep, String), String> {
-        let new = Unpacked::new("candidate", files, context.env)?;
-        rules::check_change(&self.config, &new.config, self.factory_reset.as_deref())?;
-        (context.witness)
-            .run_command(&["check-config"], &new.file(), &[], context.meanwhile)
-            .map_err(|error| new.relative(&error))?;
+        self.validate(files, context)?;
         (self.store.put_next(sealed, files))
             .map_err(|error| format!("it cannot be stored: {error}"))?;
         self.reboot_at = Some(Instant::now() + RECEIPT_TIME);

@@ -2,7 +2,8 @@
 //! sentence for the sender.
 
 use pg_witness::appliance::remote::request::Request;
-use pg_witness::config::{Config, RepairRequest, shown};
+use pg_witness::config::{ClusterChange, Config, RepairRequest, reload, shown};
+use pg_witness::util::text::decode_lossy;
 
 use super::challenge::Challenge;
 
@@ -59,4 +60,48 @@ pub(super) fn check_change(
         }
     }
     Ok(())
+}
+
+const NEEDS_TRIAL: &str =
+    "which needs a trial; send the directory with pg-witness appliance configure first";
+
+/// Accepts a configuration without a trial only if the other sites keep running, so that the sender still reaches the
+/// appliance. An outdated copy of the directory therefore removes no site.
+pub(super) fn check_site_change(current: &Config, new: &Config, site: &str) -> Result<(), String> {
+    if current.appliance != new.appliance {
+        return Err(format!(
+            "the directory also changes the section appliance, {NEEDS_TRIAL}"
+        ));
+    }
+    for change in reload(current, new)?.clusters {
+        let name = match &change {
+            ClusterChange::Add(cluster) => &cluster.name,
+            ClusterChange::Remove { name } => name,
+            ClusterChange::Restart { cluster, .. } | ClusterChange::Password { cluster, .. } => {
+                let name = shown(&cluster.name);
+                return Err(format!(
+                    "the directory also changes cluster {name}, {NEEDS_TRIAL}"
+                ));
+            }
+        };
+        if name != site {
+            return Err(format!(
+                "cluster {} is in only one of the directory and the appliance; use the current copy of the directory, or run add-site or remove-site for that cluster first",
+                shown(name)
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Accepts a file `hosts` without a trial only if it keeps every line.
+pub(super) fn check_hosts(current: &[u8], new: &[u8]) -> Result<(), String> {
+    let [current, new] = [current, new].map(decode_lossy);
+    let is_kept = |line: &str| line.is_empty() || new.lines().any(|it| it.trim() == line);
+    match current.lines().map(str::trim).all(is_kept) {
+        true => Ok(()),
+        false => Err(format!(
+            "the directory also changes lines of hosts, {NEEDS_TRIAL}"
+        )),
+    }
 }

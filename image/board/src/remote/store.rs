@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `next` | a record that the next boot tries |
 //! | `tried` | the fingerprint of the last record that was tried and not confirmed |
-//! | `kept` | the last confirmed record |
+//! | `kept` | the last record that was confirmed, or has added or removed a site |
 //!
 //! A boot removes `next` before it uses it, so any later boot returns to `kept`, or to the card.
 //! The partition belongs to the witness, so a record's signature is verified at each boot.
@@ -43,8 +43,17 @@ pub(super) struct Store {
 impl Store {
     /// Stores a sealed request with these files for the next boot.
     pub fn put_next(&self, sealed: &[u8], files: &Files) -> io::Result<()> {
+        self.put(NEXT, sealed, files)
+    }
+
+    /// Stores such a request for all later boots.
+    pub fn put_kept(&self, sealed: &[u8], files: &Files) -> io::Result<()> {
+        self.put(KEPT, sealed, files)
+    }
+
+    fn put(&self, name: &str, sealed: &[u8], files: &Files) -> io::Result<()> {
         let bytes = [self.card_line(files).as_bytes(), sealed].concat();
-        files::write(&self.directory, NEXT, &bytes)
+        files::write(&self.directory, name, &bytes)
     }
 
     /// Returns the record that this boot is to try, once it is certain that no later boot does.
@@ -90,8 +99,10 @@ impl Store {
     fn verify(&self, bytes: Vec<u8>, key: &ApplianceKey) -> Option<Record> {
         let end = bytes.iter().position(|byte| *byte == b'\n')?;
         let (card_line, sealed) = bytes.split_at(end + 1);
-        let Operation::Configure(trial_time, files) = key.open(sealed).ok()?.operation else {
-            return None;
+        let (trial_time, files) = match key.open(sealed).ok()?.operation {
+            Operation::Configure(trial_time, files) => (trial_time, files),
+            Operation::ChangeSite(_, files) => (Duration::ZERO, files),
+            _ => return None,
         };
         let id = Fingerprint::of(sealed);
         (card_line == self.card_line(&files).as_bytes()).then_some(Record {

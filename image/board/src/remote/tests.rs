@@ -76,6 +76,38 @@ fn change_that_a_rollback_cannot_undo_is_refused() {
     }
 }
 
+#[test]
+fn site_change_may_add_or_remove_only_that_site() {
+    let with = |top: &str, sites: &[(&str, u16)]| {
+        let partners = r#""partner_addrs": ["10.0.1.1:2222", "10.0.2.1:2222"]"#;
+        let site = |(name, port): &(&str, u16)| {
+            format!(r#""name": "{name}", "self_addr": "10.0.3.9:{port}", {partners}}}, {{"#)
+        };
+        config(top, &(String::from_iter(sites.iter().map(site)) + CLUSTER))
+    };
+    let current = with("", &[("shop", 2223)]);
+    for (new, site, refusal) in [
+        (with("", &[]), "shop", None),
+        (with("", &[("shop", 2223), ("crm", 2224)]), "crm", None),
+        (with("", &[("shop", 2223)]), "shop", None),
+        (with("", &[("crm", 2224)]), "crm", Some("current copy")),
+        (with("", &[("shop", 2225)]), "shop", Some("needs a trial")),
+        (
+            with(r#""appliance": {"ntp": []},"#, &[]),
+            "shop",
+            Some("needs a trial"),
+        ),
+    ] {
+        match (rules::check_site_change(&current, &new, site), refusal) {
+            (Ok(()), None) => {}
+            (Err(error), Some(words)) => assert!(error.contains(words), "{error}"),
+            (result, _) => panic!("{site} {refusal:?}: {result:?}"),
+        }
+    }
+    assert!(rules::check_hosts(b"10.0.1.1 a\r\n\r\n", b"10.0.1.2 b\n10.0.1.1 a").is_ok());
+    assert!(rules::check_hosts(b"10.0.1.1 a\n", b"10.0.1.2 a\n").is_err());
+}
+
 /// A card and its data partition.
 struct Disk {
     store: Store,

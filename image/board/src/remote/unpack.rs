@@ -43,16 +43,24 @@ fn relative(directory: &Path, message: &str) -> String {
     message.replace(&format!("{}/", directory.display()), "")
 }
 
-/// As on the card, only the witness can read the files.
+/// As on the card, only the witness can read the files. It may be running, so it never finds one missing or incomplete.
 fn write(directory: &Path, files: &Files) -> io::Result<()> {
-    let _ = fs::remove_dir_all(directory);
     fs::create_dir_all(directory)?;
+    let partial = directory.join(".partial");
+    let _ = fs::remove_file(&partial);
     for (name, contents) in files {
         let mut options = OpenOptions::new();
         options.write(true).create_new(true).mode(0o400);
-        let mut file = options.open(directory.join(name))?;
+        let mut file = options.open(&partial)?;
         file.write_all(contents)?;
         fchown(&file, Some(WITNESS_ID), Some(WITNESS_ID))?;
+        fs::rename(&partial, directory.join(name))?;
+    }
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if files.iter().all(|(name, _)| entry.file_name() != **name) {
+            fs::remove_file(entry.path())?;
+        }
     }
     Ok(())
 }

@@ -113,6 +113,11 @@ impl Updates {
         self.is_restart_due
     }
 
+    /// Replaces the clusters whose leaders must confirm the next trial.
+    pub fn set_clusters(&mut self, clusters: Vec<ClusterConfig>) {
+        self.clusters = clusters;
+    }
+
     /// Returns `true` while a restart of the witness or a reboot would make an update fail.
     pub fn is_installing(&self) -> bool {
         matches!(self.stage, UpdateStage::OnTrial(..) | UpdateStage::Kept(..))
@@ -156,7 +161,7 @@ impl Updates {
                     }
                     Some(TrialResult::PutOff(why)) => {
                         witness.replace(self.kept_file(), now);
-                        let _ = files::remove(&self.folder, &["trying"]);
+                        let _ = files::remove(&self.folder, &[update::TRYING]);
                         let why = format!("its trial was inconclusive: {}", shown(&why));
                         return self.wait_for_moment(program, &why, notes);
                     }
@@ -340,7 +345,7 @@ impl Updates {
         let noted = self.note_trial(&program);
         let prepared = noted.and_then(|()| system.map_or(Ok(()), |system| system.try_other()));
         if let Err(error) = prepared {
-            let _ = files::remove(&self.folder, &["trying"]);
+            let _ = files::remove(&self.folder, &[update::TRYING]);
             self.next_trial = Some(now + AGAIN);
             return self.wait_for_moment(
                 program,
@@ -378,7 +383,7 @@ impl Updates {
             };
             self.offers.add_judged(signed.fingerprint())?;
         }
-        self.write("trying", build.to_string().as_bytes())
+        self.write(update::TRYING, build.to_string().as_bytes())
     }
 
     /// Extends the trial until the witness votes. A reboot no longer refuses the version, but
@@ -386,8 +391,8 @@ impl Updates {
     fn prolong(&self, version: Version, why: &str, notes: &Notes) {
         let sentence = format!("Version {version} stays on trial{why}.");
         notes.say(Topic::Update, sentence);
-        if self.folder.join("trying").exists() {
-            let _ = files::remove(&self.folder, &["trying"]);
+        if self.folder.join(update::TRYING).exists() {
+            let _ = files::remove(&self.folder, &[update::TRYING]);
         }
     }
 
@@ -430,7 +435,7 @@ impl Updates {
     /// Forgets an offer that is decided, with its trial if it had one.
     fn forget_offer(&self) {
         // There may be no folder yet.
-        let _ = files::remove(&self.folder, &["trying"]);
+        let _ = files::remove(&self.folder, &[update::TRYING]);
         self.offers.forget();
     }
 

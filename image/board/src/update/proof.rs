@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use pg_witness::appliance::update::LEFT_OUT;
 use pg_witness::config::ClusterConfig;
+use pg_witness::driver::derive_keys;
 use pg_witness::reactor::{self, Timer};
 use pg_witness::transport::utility_client::ask_status;
 use pg_witness::util::limits::STATUS_TIME_MAX;
@@ -32,6 +33,8 @@ pub struct MissingProof {
 /// Why a proof is missing, from the weakest to the strongest evidence against the new binary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FailureCause {
+    /// The keys of the Raft passwords are still being derived, here and in the witness.
+    Keys,
     /// The leader is connected to this member, but the cluster has had no writes.
     Idleness,
     /// A member that could confirm it has not answered.
@@ -58,7 +61,7 @@ impl VoteProof {
     /// Starts to query the leaders.
     pub fn begin(clusters: &[ClusterConfig]) -> Self {
         let clusters = without(&fs::read_to_string(LEFT_OUT).unwrap_or_default(), clusters);
-        let missing = FailureCause::Silence.because("no Raft leader has been queried yet");
+        let missing = FailureCause::Keys.because("no Raft leader has been queried yet");
         let missing = Arc::new(Mutex::new(Some(missing)));
         let shared = missing.clone();
         background::spawn("proof", move || {
@@ -89,15 +92,25 @@ fn without(left_out: &str, clusters: &[ClusterConfig]) -> Vec<ClusterConfig> {
 }
 
 async fn ask_all(clusters: Vec<ClusterConfig>, missing: &SharedMissingProof) {
-    let mut open = clusters.into_iter().map(UnprovenCluster::new).collect();
+    let derivations = clusters
+        .into_iter()
+        .map(UnprovenCluster::new)
+        .map(reactor::spawn);
+    let mut open = Vec::new();
+    for derivation in Vec::from_iter(derivations) {
+        open.push(derivation.await);
+    }
+    let set = |it| *missing.lock().unwrap_or_else(PoisonError::into_inner) = it;
+    set(Some(
+        FailureCause::Silence.because("no Raft leader has replied yet"),
+    ));
     loop {
         // By the first reply, all entries that the previous binary acknowledged are committed.
         Timer::after(ASK_PAUSE).await;
         if Arc::strong_count(missing) < 2 {
             return;
         }
-        let still_missing = ask_each(&mut open).await;
-        *missing.lock().unwrap_or_else(PoisonError::into_inner) = still_missing;
+        set(ask_each(&mut open).await);
         if open.is_empty() {
             return;
         }
@@ -131,11 +144,9 @@ struct UnprovenCluster {
 }
 
 impl UnprovenCluster {
-    fn new(config: ClusterConfig) -> Self {
-        let password = config.password.iter();
-        let keys = password.map(|it| Arc::new(Key::derive(it.expose())));
+    async fn new(config: ClusterConfig) -> Self {
         Self {
-            keys: keys.collect(),
+            keys: derive_keys(config.password.clone()).await,
             config,
             held_before: None,
         }
@@ -245,11 +256,11 @@ mod tests {
         let config = config::load(&ConfigSource::default(), &env).unwrap();
         let cluster = |name: &str, partners: &[&str]| {
             let partners = partners.iter().map(|partner| partner.parse().unwrap());
-            UnprovenCluster::new(ClusterConfig {
+            reactor::block_on(UnprovenCluster::new(ClusterConfig {
                 name: name.into(),
                 partner_addrs: partners.collect(),
                 ..config.clusters[0].clone()
-            })
+            }))
         };
         // Nobody listens there.
         let silent = ["127.0.0.1:1"];

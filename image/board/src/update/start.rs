@@ -98,7 +98,7 @@ impl Updates {
 
     /// Returns the build that is on trial, or was on trial before the reboot.
     fn tried(&self) -> Option<Build> {
-        Build::split(&self.read("trying")).map(|(build, _)| build)
+        Build::split(&self.read(update::TRYING)).map(|(build, _)| build)
     }
 
     /// Verifies the kept binary, if there is one, and selects it for the witness.

@@ -7,7 +7,7 @@ use pg_witness::failover::{Reason, VoteState};
 
 use super::proof::{FailureCause, MissingProof};
 
-/// How long the program may take until its vote is proven.
+/// How long the program may take until its vote is proven, after the time for the keys of all clusters.
 const PROOF_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The time limit of the proof for an OS image, whose network may be slow to come up.
@@ -95,9 +95,10 @@ impl Trial {
         if let Some(since) = self.proven_at {
             return self.judge_proven(state, passed(since, patience(QUIET_TIME)));
         }
-        self.was_reached |= missing
-            .as_ref()
-            .is_some_and(|it| it.blame == FailureCause::Idleness);
+        match missing.as_ref().map(|it| it.blame) {
+            Some(FailureCause::Keys) => self.since = now,
+            cause => self.was_reached |= cause == Some(FailureCause::Idleness),
+        }
         if !passed(self.since, proof_time_max) {
             return None;
         }
@@ -154,6 +155,7 @@ mod tests {
                 blame: match why {
                     "?" => FailureCause::Silence,
                     "idle" => FailureCause::Idleness,
+                    "keys" => FailureCause::Keys,
                     _ => FailureCause::Program,
                 },
             });
@@ -216,6 +218,15 @@ mod tests {
         ];
         for (moments, expected) in cases {
             assert_eq!(result(Trial::of_program, moments), expected, "{moments:?}");
+        }
+    }
+
+    #[test]
+    fn time_for_the_proof_starts_after_the_keys() {
+        let keys = (90, None, Some("keys"));
+        for (seconds, expected) in [(149, None), (150, refused("m"))] {
+            let moments = [keys, (seconds, VOTES, Some("m"))];
+            assert_eq!(result(Trial::of_program, &moments), expected);
         }
     }
 
