@@ -223,9 +223,9 @@ mod tests {
 
     #[test]
     fn time_for_the_proof_starts_after_the_keys() {
-        let keys = (90, None, Some("keys"));
+        let keys = |seconds| (seconds, None, Some("keys"));
         for (seconds, expected) in [(149, None), (150, refused("m"))] {
-            let moments = [keys, (seconds, VOTES, Some("m"))];
+            let moments = [keys(1), keys(90), (seconds, VOTES, Some("m"))];
             assert_eq!(result(Trial::of_program, &moments), expected);
         }
     }
