@@ -63,7 +63,7 @@ impl std::fmt::Debug for dyn Storage {
 }
 
 /// One open file.
-pub(super) trait File: Send {
+pub(super) trait File: Send + Sync {
     /// Its size in bytes.
     fn len(&self) -> io::Result<u64>;
     /// Reads up to `len` bytes at `offset`, fewer only at the end of the file.

@@ -17,11 +17,12 @@
 //! PySyncObj up to 0.3.11 does. A rejection takes effect only when no request is in flight, because
 //! the replies that follow it are stale (H9 a).
 //!
-//! This file decides what to send and when; [`replies`] interprets the replies, and [`batches`] delays the
-//! entries for a witness.
+//! This file decides what to send and when; [`replies`] interprets the replies, [`batches`] delays the
+//! entries for a witness, and [`snapshots`] replaces entries that the follower cannot use.
 
 mod batches;
 pub(super) mod replies;
+mod snapshots;
 
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ use pysyncobj::ids::{EntryId, LogIndex, Term};
 
 use super::inflights::{Inflights, Request};
 use super::log_view::LogView;
-use super::snapshot::{Chunk, Sending, Transfer};
+use super::snapshot::{Chunk, Transfer};
 use super::{CloseReason, ConnId};
 use crate::reactor::Instant;
 use crate::util::limits::{APPEND_BATCH_BYTES, APPEND_BATCH_ENTRIES, BACKLOG_BYTES_MIN};
@@ -194,34 +195,6 @@ impl Link {
         }
     }
 
-    /// Starts sending the prepared snapshot. Returns `false` if it is no longer needed, or if it
-    /// ends before the follower's last entry.
-    pub(super) fn snapshot_ready(&mut self, len: u64, end: LogIndex, now: Instant) -> bool {
-        if end < self.snapshot_end_min {
-            self.snapshot_failed(now);
-        }
-        let wanted = matches!(self.state, State::Snapshot(Transfer::Preparing));
-        if wanted {
-            self.state = State::Snapshot(Transfer::Sending(Sending::new(len, end, now)));
-        }
-        wanted
-    }
-
-    /// Schedules a retry after the requested snapshot could not be prepared.
-    pub(super) fn snapshot_failed(&mut self, now: Instant) {
-        if let State::Snapshot(transfer @ Transfer::Preparing) = &mut self.state {
-            self.snapshot_failures = self.snapshot_failures.saturating_add(1);
-            *transfer = Transfer::wanted(self.snapshot_failures, now);
-        }
-    }
-
-    /// Records that the connection can queue `window` bytes of snapshot data.
-    pub(super) fn writable(&mut self, window: usize) {
-        if let State::Snapshot(Transfer::Sending(sending)) = &mut self.state {
-            sending.writable(window);
-        }
-    }
-
     /// Emits every message that can be sent on this connection now.
     pub(super) fn poll(
         &mut self,
@@ -240,39 +213,6 @@ impl Link {
             State::Probe(probe) => self.poll_probe(probe, log, now, beat, emit),
             State::Replicate { sent } => self.poll_replicate(sent, log, now, beat, emit),
             State::Snapshot(_) => self.poll_snapshot(now, beat, emit),
-        }
-    }
-
-    /// Requests a repair snapshot for a follower that has our log but cannot apply it.
-    ///
-    /// Loading a snapshot discards all entries after its last index. The transfer therefore waits
-    /// until the follower has our whole log and all of it is committed, and the snapshot must
-    /// include at least those entries (S3).
-    pub(super) fn restore(&mut self) {
-        self.restore = !matches!(self.state, State::Snapshot(_));
-    }
-
-    fn begin_snapshot_repair(&mut self, log: &impl LogView, now: Instant) {
-        let State::Replicate { sent } = self.state else {
-            return;
-        };
-        let settled = self.inflights.is_empty() && sent == log.last().index && sent == log.commit();
-        if settled && std::mem::take(&mut self.restore) {
-            self.snapshot_end_min = sent;
-            self.state = State::Snapshot(Transfer::wanted(self.snapshot_failures, now));
-        }
-    }
-
-    /// Switches to a snapshot if the `prev` of the next append has been compacted (spec 3.5). Waits
-    /// until no request is in flight, so that the snapshot's reply cannot be mismatched.
-    fn leave_compacted(&mut self, log: &impl LogView, now: Instant) {
-        let next_prev = match &self.state {
-            State::Probe(probe) => probe.bound,
-            State::Replicate { sent } => *sent,
-            State::Fresh(_) | State::Snapshot(_) => return,
-        };
-        if self.inflights.is_empty() && log.term_at(next_prev).is_none() {
-            self.state = State::Snapshot(Transfer::wanted(self.snapshot_failures, now));
         }
     }
 
@@ -340,39 +280,6 @@ impl Link {
         }
         if self.beat_is_due(beat) {
             self.append_empty(sent, log, now, emit);
-        }
-    }
-
-    fn poll_snapshot(&mut self, now: Instant, beat: Beat, emit: &mut impl FnMut(Outgoing)) {
-        let due = self.beat_is_due(beat);
-        let State::Snapshot(transfer) = &mut self.state else {
-            return;
-        };
-        match transfer {
-            Transfer::Wanted { not_before } if now >= *not_before => {
-                *transfer = Transfer::Preparing;
-                emit(Outgoing::SnapshotNeeded);
-            }
-            Transfer::Wanted { .. } | Transfer::Preparing | Transfer::Sent => {}
-            Transfer::Sending(sending) => {
-                while !self.inflights.is_full()
-                    && let Some(chunk) = sending.next_chunk(now)
-                {
-                    self.sent_at = Some(now);
-                    let last = Request::Snapshot { end: sending.end() };
-                    let sent = chunk.last && self.inflights.push(last, now).is_ok();
-                    emit(Outgoing::Chunk(chunk));
-                    if sent {
-                        *transfer = Transfer::Sent;
-                        return;
-                    }
-                }
-                // Send no heartbeat during the transfer: the queued chunks serve as heartbeats.
-                return;
-            }
-        }
-        if due {
-            self.idle(now, emit);
         }
     }
 
@@ -451,14 +358,6 @@ impl Link {
     /// Returns the reason to close the connection if its deadline has passed.
     pub(super) fn overdue(&self, timing: &LeadershipTiming, now: Instant) -> Option<CloseReason> {
         (self.deadline(timing)? <= now).then_some(CloseReason::Silent)
-    }
-
-    /// Returns the time at which the snapshot backoff expires, if a snapshot is waiting for it.
-    pub(super) fn retry_at(&self) -> Option<Instant> {
-        match self.state {
-            State::Snapshot(Transfer::Wanted { not_before }) => Some(not_before),
-            _ => None,
-        }
     }
 }
 
