@@ -102,6 +102,10 @@ bugs! {
     UnlimitedDeferrals = "unlimited-deferrals",
     /// A term reset is ignored if the peers were upgraded afterwards (S13).
     UpgradeHidesTermReset = "upgrade-hides-term-reset",
+    /// The primary's member removes a silent standby without asking the witness (S26).
+    RemovalWithoutWitness = "removal-without-witness",
+    /// One pg-witness proves a log stale, although the majority has that log (S13).
+    MinorityProvesStale = "minority-proves-stale",
     /// A snapshot is compared with the log while another waits to be installed (S9).
     ConcurrentSnapshots = "concurrent-snapshots",
     /// With `vote: auto`, a witness outside the group ignores a leader that joined later.

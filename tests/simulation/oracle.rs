@@ -74,6 +74,8 @@ pub struct Oracle {
     /// The index and term of the last observed commit of each term's leader, since the cluster last
     /// settled.
     pub completed: BTreeMap<u64, (i64, i64)>,
+    /// The last term whose commits a script has deliberately taken from the majority.
+    pub abandoned_term: u64,
     /// Terms that may have two leaders, because a PySyncObj node voted twice in them or reverted to
     /// them.
     twice: BTreeSet<u64>,
@@ -240,7 +242,9 @@ impl Oracle {
             })?;
         }
         let index = i64::try_from(view.commit).unwrap_or(i64::MAX);
-        if let Held::Term(term) = registry.held(node.host(), index) {
+        if let Held::Term(term) = registry.held(node.host(), index)
+            && leads > self.abandoned_term
+        {
             self.completed.insert(leads, (index, term));
         }
         Ok(())

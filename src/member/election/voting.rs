@@ -182,9 +182,9 @@ impl Member {
         follower::vote_request(&local.log, &local.vote, term, last)
     }
 
-    /// Returns `true` if the candidate's log is less up to date than ours is or was (S32). The engine would report
-    /// this only once our log is durable, and the candidate's later requests would be blocked until
-    /// then.
+    /// Returns `true` if the candidate's log is less up to date than ours is or was (S32), or ends before our commit
+    /// index (S13). The engine would report the former only once our log is durable, and the candidate's later
+    /// requests would be blocked until then.
     ///
     /// In a group without PySyncObj members, this also starts our own election early: the candidate
     /// cannot get our vote, and `election: reluctant` may have tripled our timeout.
@@ -197,6 +197,7 @@ impl Member {
         self.has_refused_for_position = self.lacks_position(request.last.entry_id());
         let is_shorter =
             request.last < self.local.borrow().log.last() || self.has_refused_for_position;
+        let is_shorter = is_shorter || request.last.index < self.commit();
         if is_shorter && let Some(times) = self.throttles.count_of_member("no vote") {
             log::info!(
                 "{}: no vote for {peer} in term {term}: its Raft log is behind this witness's log{times}",

@@ -167,6 +167,9 @@ impl Member {
         if is_in_memory {
             return self.follow_from_memory(connection, incoming);
         }
+        if self.replaces_compacted(&incoming) {
+            return self.diverge_from_shorter(from, term);
+        }
         let (held, verdict) = (self.local.changes(), self.evaluate_append(incoming));
         self.peers.note_prev(from, prev.is_some(), self.now);
         let fits = matches!(
@@ -333,7 +336,7 @@ impl Member {
         };
         self.accepted = now;
         match stuck {
-            StallCause::ShorterLog => self.diverge_from_shorter(&leader),
+            StallCause::ShorterLog => self.diverge_from_shorter(&leader, self.saved_term()),
             StallCause::Unexplained => {
                 if let Some(connection) = self.connection(&leader) {
                     connection.abort();

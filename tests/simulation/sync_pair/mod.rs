@@ -95,8 +95,8 @@ pub struct SyncPair {
     forks: RefCell<Vec<Position>>,
     /// For each timeline, its last acknowledged commit, and the time of its first one.
     acknowledged: RefCell<BTreeMap<u32, (Position, Duration)>>,
-    /// The latest state of the leader key that any store has applied, with the index of that state.
-    holder: RefCell<(u64, Option<String>)>,
+    /// The latest state of the leader key that any store has applied, with the term and index of that state.
+    holder: RefCell<((u64, u64), Option<String>)>,
     probers: RefCell<BTreeMap<IpAddr, Weak<Prober>>>,
 }
 
@@ -198,7 +198,9 @@ impl SyncPair {
             || "S33: a server with an intact disk was refused".into(),
         )?;
         for member in hosts.into_iter().filter_map(|host| registry.witness(host)) {
-            let applied = member.local_state_for_tests().borrow().applied.get();
+            let local = member.local_state_for_tests();
+            let applied = local.borrow().log.id_at(local.borrow().applied);
+            let applied = applied.map_or((0, 0), |it| (it.term.term.get(), it.index.get()));
             if applied > self.holder.borrow().0 {
                 self.holder
                     .replace((applied, stored(&member, "leader").map(|it| it.0)));

@@ -27,7 +27,7 @@ use crate::member::peers::table::PeerTable;
 use crate::member::replication::reassembly::Reassembled;
 use crate::member::{Member, RebuildReason};
 use crate::raft::epoch::EpochId;
-use crate::raft::follower::{self, Divergence};
+use crate::raft::follower::{self, Divergence, Incoming};
 use crate::raft::local_state::LocalState;
 use crate::raft::reconcile::{Finding, Reconciliation, is_outvoted};
 use crate::reactor::Instant;
@@ -204,19 +204,24 @@ impl Member {
         }
     }
 
-    /// Handles a leader whose log ends before our commit index as a conflict with our committed
+    /// Handles a leader of `term` whose log ends before our commit index as a conflict with our committed
     /// entries (S2).
-    pub(in crate::member) fn diverge_from_shorter(&mut self, leader: &Address) {
-        let (term, ours) = {
-            let local = self.local.borrow();
-            let commit = local.log.id_at(local.log.commit());
-            (local.vote.term.term, commit)
-        };
+    pub(in crate::member) fn diverge_from_shorter(&mut self, leader: &Address, term: Term) {
+        let ours = self.local.borrow().log.id_at(self.commit());
         let Some(ours) = ours.map(EpochId::entry_id) else {
             return;
         };
         let commit = self.peers.last_status(leader).map(|last| last.commit);
         self.diverge(leader, term, shorter_log(ours, term, commit));
+    }
+
+    /// Returns `true` if an append shows that the group has replaced entries which this server has already compacted, and
+    /// therefore cannot compare.
+    pub(in crate::member) fn replaces_compacted(&self, append: &Incoming<'_>) -> bool {
+        let log = &self.local.borrow().log;
+        let compacted = append.prev.filter(|prev| prev.index < log.first());
+        compacted.is_some_and(|prev| is_outvoted(log, append.term, prev, append.commit))
+            && self.rejoins_at_once(append.from)
     }
 
     /// Handles an append during quarantine: checks whether the leader has our committed entries,

@@ -5,13 +5,16 @@
 //! down, its higher last term would win every election and overwrite their newer committed entries.
 //! `LogSummary::is_stale` is the only check for this. It is applied to `status` replies and Raft
 //! messages, and only if the sender's identity is confirmed.
+//!
+//! A pg-witness keeps its term, so a conflict with one follows from a reverted disk, and either log may be the replaced
+//! one. The majority then decides.
 
 use pysyncobj::address::Address;
-use pysyncobj::ids::{EntryId, LogIndex, Term};
+use pysyncobj::ids::{EntryId, LogIndex, Term, majority_of};
 use pysyncobj::utility::{NodeState, PG_WITNESS, StatusReply};
 
 use crate::disk::VoterStatus;
-use crate::member::peers::table::PeerTable;
+use crate::member::peers::table::{LastStatus, PeerTable};
 use crate::member::{Member, RebuildReason};
 use crate::raft::follower::VoteView;
 use crate::util::bugs::{Bug, planted};
@@ -54,6 +57,8 @@ pub struct LogSummary {
     term_at_its_commit: Option<Term>,
     /// True if we know a current leader, which may be this member.
     is_led: bool,
+    /// The number of members of our group.
+    members: usize,
 }
 
 impl LogSummary {
@@ -171,7 +176,22 @@ impl PeerTable {
     /// report: that leader or one of its followers.
     fn shows_stale(&self, peer: &Address, other: &OtherLeader, ours: &LogSummary) -> bool {
         let forgets = self.forgets_terms(peer) || self.forgets_terms(&other.address);
-        ours.is_stale(other, forgets)
+        // A recovering member has helped to commit nothing, so the group loses nothing with its log.
+        let needs_majority = self.is_pg_witness(peer)
+            && !forgets
+            && ours.voter_status != VoterStatus::Recovering
+            && !planted(Bug::MinorityProvesStale);
+        ours.is_stale(other, forgets) && (!needs_majority || self.has_majority_continued(ours))
+    }
+
+    /// Returns `true` if a majority of the members reports commits beyond our log, in terms before that of our last entry.
+    fn has_majority_continued(&self, ours: &LogSummary) -> bool {
+        let has_continued =
+            |last: &&LastStatus| last.term < ours.last.term && last.commit > ours.last.index.get();
+        let reports = self
+            .records()
+            .filter_map(|(peer, _)| self.last_status(peer));
+        reports.filter(has_continued).count() >= majority_of(ours.members)
     }
 
     /// Returns `true` if the peer reported a commit index beyond `end`, our last index.
@@ -213,6 +233,7 @@ impl Member {
             commit: log.commit().get(),
             term_at_its_commit: at_its_commit.map(|id| id.term.term),
             is_led: self.known_leader().is_some(),
+            members: log.members().len(),
         }
     }
 

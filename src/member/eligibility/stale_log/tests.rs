@@ -22,7 +22,30 @@ fn held(voter_status: VoterStatus, followed: Option<(&str, u64)>) -> LogSummary 
         commit: 50,
         term_at_its_commit: None,
         is_led: false,
+        members: 3,
     }
+}
+
+/// Records a `status` of the peer with this version, term and commit index.
+fn hear(peers: &mut PeerTable, peer: &str, version: &str, of: u64, commit: u64) -> StatusReply {
+    let mut shown = status(peer, "W", 50, 50, commit);
+    (shown.version, shown.raft_term) = (version.into(), term(of));
+    let last_status = LastStatus {
+        version: version.into(),
+        misses: Box::default(),
+        lists_us: true,
+        disk: None,
+        has_quorum: true,
+        host: crate::member::testing::host_state(),
+        commit,
+        term: term(of),
+        leader: None,
+        has_vote: true,
+        etcd3: None,
+        at: Instant::now(),
+    };
+    peers.answered(&address(peer), &shown, last_status, &address("W"));
+    shown
 }
 
 /// A is the leader of term 6, with commit index 60.
@@ -198,21 +221,7 @@ fn log_is_stale_only_if_a_leader_committed_other_entries_after_a_term_reset() {
 fn peer_is_ahead_only_if_its_reported_commit_index_exceeds_our_last_index() {
     for (commit, beyond) in [(None, false), (Some(50), false), (Some(51), true)] {
         let (peer, mut peers) = (address("B"), PeerTable::default());
-        let last_status = commit.map(|commit| LastStatus {
-            version: "".into(),
-            misses: Box::default(),
-            lists_us: true,
-            disk: None,
-            has_quorum: true,
-            host: crate::member::testing::host_state(),
-            commit,
-            term: term(5),
-            leader: None,
-            has_vote: true,
-            etcd3: None,
-            at: Instant::now(),
-        });
-        peers.end_refresh(&peer, last_status);
+        commit.map(|commit| hear(&mut peers, "B", "", 5, commit));
         let found = peers.has_committed_beyond(&peer, id(50, 5).index);
         assert_eq!(found, beyond, "{commit:?}");
     }
@@ -248,26 +257,9 @@ fn peer_is_trusted_unless_its_status_shows_that_our_log_or_leadership_was_replac
         (None, 1, 50, false, false, verified(false)),
     ] {
         let (peer, mut peers) = (address("B"), PeerTable::default());
-        let mut shown = status("B", "A W", 50, 50, commit);
-        shown.leader = leader.map(address);
-        shown.raft_term = term(of);
         let version = if forgets { "0.3.15" } else { "0.3.16" };
-        shown.version = version.into();
-        let last_status = LastStatus {
-            version: "".into(),
-            misses: Box::default(),
-            lists_us: true,
-            disk: None,
-            has_quorum: true,
-            host: crate::member::testing::host_state(),
-            commit,
-            term: shown.raft_term,
-            leader: None,
-            has_vote: true,
-            etcd3: None,
-            at: Instant::now(),
-        };
-        peers.answered(&peer, &shown, last_status, &address("W"));
+        let mut shown = hear(&mut peers, "B", version, of, commit);
+        shown.leader = leader.map(address);
         let ours = held(VoterStatus::Voter, Some(("A", 5)));
         let found = peers.evaluate_status(&peer, &shown, &ours, may_be_superseded);
         assert_eq!(found, wanted, "{leader:?} {of} {commit}");
@@ -277,6 +269,30 @@ fn peer_is_trusted_unless_its_status_shows_that_our_log_or_leadership_was_replac
             let again = peers.evaluate_status(&peer, &shown, &ours, may_be_superseded);
             assert_eq!(again, verified(false), "once");
         }
+    }
+}
+
+/// Our log has 50 entries and ends in term 5. A claims to lead term 1 with 60. Each row has B's term and commit index.
+#[test]
+fn pg_witness_proves_our_log_stale_only_with_a_majority() {
+    let other = OtherLeader {
+        address: address("A"),
+        term: term(1),
+        commit: 60,
+    };
+    for (what, of_b, stale) in [
+        ("both servers were reverted", Some((1, 60)), true),
+        ("B shares our log", Some((5, 50)), false),
+        ("B has continued our log", Some((5, 60)), false),
+        ("B was reverted", Some((1, 40)), false),
+        ("B is absent", None, false),
+    ] {
+        let mut peers = PeerTable::default();
+        hear(&mut peers, "A", PG_WITNESS, 1, 60);
+        of_b.map(|(of, commit)| hear(&mut peers, "B", PG_WITNESS, of, commit));
+        let shows_stale = |it| peers.shows_stale(&other.address, &other, &held(it, None));
+        assert_eq!(shows_stale(VoterStatus::Voter), stale, "{what}");
+        assert!(shows_stale(VoterStatus::Recovering), "{what}");
     }
 }
 

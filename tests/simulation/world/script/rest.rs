@@ -29,6 +29,16 @@ enum Fate {
     Wiped,
 }
 
+/// The way in which the intact server is absent.
+#[derive(Debug, Clone, Copy)]
+enum Absence {
+    PowerCut,
+    /// Its messages of the old term arrive when it returns.
+    Partition,
+    /// It also believes that its leader, or its own leadership, is current.
+    Pause,
+}
+
 /// A server's disk at one time.
 struct Snapshot(Backup, Position);
 
@@ -108,35 +118,53 @@ impl World {
     /// S13: the group has continued without the last batch. Measures the time until the intact server's member has the
     /// group's log.
     pub(super) fn intact_server_returns(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
-        let role = rows.pick(&[Role::Primary, Role::Standby]);
+        let absence = rows.pick(&[Absence::Pause, Absence::Partition, Absence::PowerCut]);
+        let role = rows.pick(&[Role::Standby, Role::Primary]);
         let leader = rows.pick(&[Role::Primary, Role::Standby]);
+        let longest_wait = rows.pick(&[seconds(1), seconds(20)]);
         self.start_pair(false);
         let roles = self.stage_pair(leader)?;
         let (first, witness) = (roles[role], roles[Role::Witness]);
         let (intact, snapshot) = (1 - first, self.snapshot(first));
         self.pass(self.registry.pair.settings.get().loop_wait + seconds(15))?;
-        let row = self.begin_row(format!("{role:?} reverted, Raft leader {leader:?}"));
-        let commit = |it: &Self, n: usize| it.members[n].view().map_or(0, |view| view.commit);
-        self.time_until(seconds(30), |it| commit(it, intact) > commit(it, witness))?;
-        [first, intact].into_iter().for_each(|n| self.stop(n, true));
+        let row = format!("{role:?} reverted, {absence:?} of the other, Raft leader {leader:?}");
+        let row = self.begin_row(row);
+        // The witness misses more entries than the group commits until the intact server returns.
+        self.isolate(roles, witness, true);
+        self.pass(self.registry.pair.settings.get().loop_wait * 3)?;
+        let last_term = self.members[intact].view().unwrap().end.0;
+        self.stop(first, true);
+        match absence {
+            Absence::PowerCut => self.stop(intact, true),
+            Absence::Partition => {}
+            Absence::Pause => self.nodes.freeze(self.members[intact].host()),
+        }
+        self.isolate(roles, witness, false);
+        self.isolate(roles, intact, true);
         self.revert(first, &snapshot);
+        let missed = self.members[witness].view().unwrap().end;
         self.oracle.completed.clear();
+        self.oracle.abandoned_term = last_term;
         self.start(first);
-        self.time_until(seconds(30), |it| it.leader().is_some())?;
-        self.pass_between(seconds(1), seconds(20))?;
-        let end = self.members[witness].view().unwrap().end;
-        self.start(intact);
-        let follows = |it: &Self| {
-            it.members[intact]
-                .view()
-                .is_some_and(|view| view.end >= end)
+        let has_continued = |it: &Self, n: usize| {
+            let view = it.members[n].view();
+            view.is_some_and(|view| view.end.0 > missed.0 && view.commit > missed.1)
         };
+        self.time_until(seconds(30), |it| has_continued(it, witness))?;
+        self.pass_between(Duration::ZERO, longest_wait)?;
+        self.heal_pair(roles);
+        let follows = |it: &Self| has_continued(it, intact);
         let time = self.time_until(seconds(120), follows)?;
         ensure(time <= seconds(10), || {
             format!("S13: {row}: the intact server has followed after {time:?}")
         })?;
         self.await_commit(roles, &row)?;
         Ok(self.count_releases(row, time))
+    }
+
+    fn isolate(&self, roles: Roles, n: usize, is_cut: bool) {
+        let others = roles.0.into_iter().filter(|other| *other != n);
+        others.for_each(|other| self.set_cut([n, other], [is_cut; 2]));
     }
 
     fn await_rest(&mut self, witness: usize) -> Result<(), Violation> {
