@@ -2,6 +2,7 @@
 
 import select
 import socket
+import time
 from types import SimpleNamespace
 
 import pytest
@@ -48,14 +49,39 @@ def test_reader_leaves_a_lost_standby_before_the_patient_check_fails(site: Simpl
     site.session(site.old, 5001)
 
 
-def test_second_cluster_is_rejected_until_its_checks_have_their_own_port(site: SimpleNamespace) -> None:  # noqa: F811
+def test_second_cluster_needs_only_its_own_client_ports(site: SimpleNamespace) -> None:  # noqa: F811
     first = site.file.read_text()
-    second = first[first.index("listen ") :].replace("orders", "stock").replace(":500", ":600")
-    for port, status in (("4999", 1), ("4998", 0)):
-        site.file.write_text(first + second.replace("4999", port))
-        check = site.start("-c")
-        await_that(lambda it=check: not it.alive(), 30, check.log.read_text)
-        assert check.exit_status == status
+    site.file.write_text(first + first[first.index("listen ") :].replace("orders", "stock").replace(":500", ":600"))
+    site.start("-sf", site.proxy.pid)
+    site.session(site.old, 6000)
+    site.session(site.new, 5001)
+
+
+def test_session_survives_a_reload_of_the_firewall(site: SimpleNamespace) -> None:  # noqa: F811
+    client = site.session(site.old)
+    assert not ends_within(client, 3)
+    drop = "chain o { type filter hook output priority 0; policy drop; ct state established,related accept; }"
+    # The first table turns connection tracking on, so that the session counts as established.
+    site.app.run("nft", "table inet t { chain i { type filter hook input priority 0; ct state new accept; }; }")
+    client.send(b"?")
+    site.app.run("nft", f"table inet reload {{ {drop}; }}")
+    assert not ends_within(client, 2)
+    site.app.run("nft", "delete table inet reload")
+    assert not ends_within(client, 3)
+
+
+@pytest.mark.parametrize("stopped", ["", "new", "old"])
+def test_patroni_gets_few_checks(site: SimpleNamespace, stopped: str) -> None:  # noqa: F811
+    """Patroni logs a line for each check while its PostgreSQL is stopped."""
+    server = getattr(site, stopped or "new")
+    if stopped:
+        server.runs = False
+        server.stop()
+        for section in ("hosts", "checks", "quick", "replicas"):
+            await_log(site, f"orders-{section}/{server.machine.name} is DOWN")
+    began, before = time.monotonic(), server.checks
+    await_that(lambda: server.checks > before + 9, 30, "ten checks")
+    assert time.monotonic() - began >= 3
 
 
 def test_full_ports_stop_no_check(site: SimpleNamespace) -> None:  # noqa: F811

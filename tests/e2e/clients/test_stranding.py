@@ -58,11 +58,13 @@ class Server:
     """Patroni's health check, and a PostgreSQL that sends each client its name."""
 
     def __init__(self, machine, directory, cleanup):
-        self.machine, self.is_primary, server = machine, False, self
+        self.machine, self.is_primary, self.checks, server = machine, False, 0, self
 
         class Check(BaseHTTPRequestHandler):
             def do_OPTIONS(self):
-                self.send_response_only(200 if (self.path == "/primary") == server.is_primary else 503)
+                server.checks += 1
+                is_up = server.runs and (self.path == "/primary") == server.is_primary
+                self.send_response_only(200 if is_up else 503)
                 self.end_headers()
 
         api = machine.do(lambda: ThreadingHTTPServer(("", 8008), Check))
@@ -71,6 +73,7 @@ class Server:
         api.socket = tls.wrap_socket(api.socket, server_side=True, do_handshake_on_connect=False)
         # HAProxy resets the connection of a check.
         api.handle_error = lambda *_: None
+        self.runs = True
         self.port = machine.do(lambda: socket.create_server(("", 5432)))
         for work in (api.serve_forever, lambda: self._greet(cleanup)):
             threading.Thread(target=work, daemon=True).start()
@@ -89,14 +92,14 @@ class Server:
 
 
 @pytest.fixture
-def site(haproxy, tmp_path):
-    """The generated file in front of the primary `old` and the standby `new`."""
+def site(haproxy, tmp_path, request):
+    """The generated file in front of the primary `old` and the standby `new`. Its parameter lists further clients."""
     with Network("c") as network, ExitStack() as cleanup:
         machines = [network.machine(name, byte) for name, byte in (("pg1", 11), ("pg2", 12))]
         hosts = [f"{it.name}={it.address}" for it in machines]
         subprocess.run(
             [paths.pg_witness(), "new-cluster", "orders", *hosts, f"witness={network.subnet}.13"]
-            + ["--clients", f"{network.subnet}.32/28"],
+            + ["--clients", ",".join([f"{network.subnet}.32/28", *getattr(request, "param", [])])],
             cwd=tmp_path,
             check=True,
             capture_output=True,
@@ -104,10 +107,10 @@ def site(haproxy, tmp_path):
         old, new = (Server(it, tmp_path / "orders" / it.name, cleanup) for it in machines)
         app, old.is_primary = network.machine("app", 20), True
         file = tmp_path / "orders/haproxy.cfg"
-        file.write_text(re.sub(r"(?m)^ +(user|group|log) .*\n", "", file.read_text()))
+        file.write_text(re.sub(r"(?m)^ +(user|group|log) .*\n|/var/lib/haproxy/", "", file.read_text()))
 
         def start(*options):
-            proxy = Process([*haproxy, "-db", "-f", file, *options], tmp_path / "haproxy.log", app)
+            proxy = Process([*haproxy, "-db", "-f", file, *options], tmp_path / "haproxy.log", app, cwd=tmp_path)
             cleanup.callback(proxy.kill)
             return proxy
 

@@ -125,6 +125,7 @@ def copy_companions(source: Node, new: Node) -> None:
 
 def install_haproxy(s: "Cluster") -> Program:
     s.client_host.shell("id haproxy || /usr/sbin/useradd --system --user-group --no-log-init haproxy")
+    s.client_host.shell("mkdir -p /var/lib/haproxy")
     text = (s.generated / "haproxy.cfg").read_text().replace("/dev/log", "stdout")
     s.client_host.install(HAPROXY_CONFIG, re.sub(" check-ssl .*", "", text) if s.options.patroni_defaults else text)
     return Program(

@@ -81,7 +81,7 @@ fn survey(
         }
     }
     let first = servers.first().ok_or("Patroni runs on no server")?;
-    let (port, wildcard) = (first.port, first.address.wildcard());
+    let port = first.port;
     for host in &args.server {
         let is_known = |it: &Server| it.name == host.name || it.address == host.address;
         if !servers.iter().any(is_known) {
@@ -100,7 +100,7 @@ fn survey(
         scope,
         servers,
         clients: hba.clients,
-        bind: args.bind.map_or(wildcard.into(), |it| it.to_string()),
+        bind: args.bind,
     };
     Ok((proxy, hba.omitted))
 }

@@ -223,7 +223,7 @@ fn first_line_has_the_options_that_repeat_the_file() {
     assert!(text.contains("::1 10.0.4.0/24 10.0.5.7/32 fd00::/8\n"));
     assert_eq!(
         text.matches("bind 127.0.0.1:").count(),
-        text.matches("    bind ").count()
+        text.matches("    bind ").count() - text.matches("bind unix@").count()
     );
     let (_, rest) = text.split_once("haproxy-config").unwrap();
     assert_eq!(cluster.text(rest.split_once(". See").unwrap().0), text);
