@@ -412,6 +412,7 @@ impl Maintenance<'_> {
         {
             let backlogs = meter.measure(Path::new(&self.host.patroni_file));
             self.recent.observe_backlogs(backlogs, Instant::now());
+            self.recent.observe_replayed(meter.replayed());
         }
         Ok(clusters)
     }

@@ -1,4 +1,4 @@
-//! Measures the backlogs of the primary on this host, which the status does not show.
+//! Measures the backlogs of the primary on this host, and the present state of replay, which the status does not show.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -7,12 +7,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::backlog::Backlog;
+use super::recent::Replayed;
 use super::terminal::print;
 use crate::config::PatroniAccess;
 use crate::host::psql::{self, Session};
 
 /// Returns one row, with a word `BYTES:SLOT` for each backlog. The archive has no slot.
 const QUERY: &str = include_str!("backlogs.sql");
+
+/// Returns the flushed WAL position in bytes, and then the name of each standby that has replayed all of it.
+const REPLAYED_QUERY: &str = "SELECT concat_ws(' ', pg_current_wal_flush_lsn() - '0/0', string_agg(application_name, ' ')) \
+    FROM pg_stat_replication WHERE replay_lsn >= pg_current_wal_flush_lsn() AND application_name !~ '\\s';\n";
 
 const QUERY_TIME: Duration = Duration::from_secs(10);
 
@@ -34,6 +39,18 @@ impl BacklogMeter {
                 ));
             }
             Vec::new()
+        })
+    }
+
+    /// Returns the WAL position with the standbys that have replayed up to it, if the last measurement has succeeded.
+    pub(super) fn replayed(&mut self) -> Option<Replayed> {
+        let mut session = self.session.take()?;
+        let row = session.row(REPLAYED_QUERY, QUERY_TIME)?;
+        self.session = Some(session);
+        let mut words = row.split_whitespace();
+        Some(Replayed {
+            position: words.next()?.parse().ok()?,
+            standbys: words.map(Into::into).collect(),
         })
     }
 

@@ -10,6 +10,17 @@ use crate::reactor::Instant;
 /// A standby whose replay lags by less keeps up with its primary.
 const REPLAY_LAG_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// The most WAL that a primary without load writes between two statuses. The write check needs far less.
+const IDLE_WAL_BYTES_MAX: u64 = 4 << 10;
+
+/// The standbys that have replayed all WAL of the primary on this host.
+#[derive(Debug, Clone)]
+pub(super) struct Replayed {
+    /// The end of that WAL.
+    pub(super) position: u64,
+    pub(super) standbys: Vec<String>,
+}
+
 /// The names for which a condition holds, each with the times of the first and the last status in a row.
 #[derive(Debug)]
 struct Streaks<K>(BTreeMap<K, (Instant, Instant)>);
@@ -47,6 +58,8 @@ pub(super) struct RecentStatuses {
     /// The standbys that do not keep up.
     replay: BTreeMap<[String; 3], Trend>,
     backlogs: BTreeMap<Backlog, Trend>,
+    /// The last two measurements, the latest first.
+    replayed: [Option<Replayed>; 2],
     /// The longest time that an observation may take.
     patience: Duration,
 }
@@ -104,6 +117,21 @@ impl RecentStatuses {
         };
         let samples = backlogs.into_iter().map(|(it, bytes)| (it, sample(bytes)));
         continue_trends(&mut self.backlogs, samples, self.patience);
+    }
+
+    pub(super) fn observe_replayed(&mut self, latest: Option<Replayed>) {
+        self.replayed = [latest, self.replayed[0].take()];
+    }
+
+    /// Returns `true` if a standby has had no lag in the last two measurements, and the primary no load between them.
+    pub(super) fn is_idle(&self, standby: &ServerReport) -> bool {
+        let [Some(latest), Some(earlier)] = &self.replayed else {
+            return false;
+        };
+        latest.position.abs_diff(earlier.position) <= IDLE_WAL_BYTES_MAX
+            && [latest, earlier]
+                .iter()
+                .all(|it| it.standbys.contains(&standby.name))
     }
 
     /// Returns the time for which a cluster has had no quorum.

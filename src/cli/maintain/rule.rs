@@ -174,7 +174,7 @@ fn check_replay(
             ));
         }
     }
-    if recent.has_watched(cluster, standby, needed) {
+    if recent.is_idle(standby) || recent.has_watched(cluster, standby, needed) {
         Ok(())
     } else {
         Err(format!("The lag of replay on {name} is not known yet."))

@@ -209,6 +209,27 @@ fn switchover_waits_for_any_slow_replay() {
 }
 
 #[test]
+fn standby_without_lag_and_load_is_not_watched() {
+    for (case, bytes_per_s, replayed_by, expected_s) in [
+        ("idle", 200, "pg2", 1),
+        ("under load", 50_000, "pg2", 16),
+        ("a lag that the status does not show yet", 0, "reports", 16),
+    ] {
+        let (mut recent, start) = (RecentStatuses::within(WAIT_TIME), Instant::now());
+        let found = (0..60).find(|&second| {
+            let clusters = [healthy()];
+            recent.observe(&clusters, start + Duration::from_secs(second));
+            recent.observe_replayed(Some(super::recent::Replayed {
+                position: second * bytes_per_s,
+                standbys: vec![replayed_by.into()],
+            }));
+            rule::next_step(&clusters, &recent, Some(&patroni("pg1"))).is_ok()
+        });
+        assert_eq!(found, Some(expected_s), "{case}");
+    }
+}
+
+#[test]
 fn switchover_waits_only_while_a_backlog_shrinks() {
     type Bytes = fn(u64) -> u64;
     let cases: [(&str, Bytes, u64); 6] = [
