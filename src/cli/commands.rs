@@ -310,7 +310,8 @@ pub(super) enum Command {
     /// End a shutdown's wait for a lost standby or an idle consumer.
     #[command(after_help = paragraphs(&[
         "Patroni runs this command as before_stop, so that an old primary can rejoin after a network partition.",
-        "The command never stops a server that is not already shutting down. See pg-witness help \
+        "The command stops no server that is not already shutting down, unless PG_WITNESS_REQUEST_SHUTDOWN is 1. It then \
+         requests the fast shutdown of a server that holds the leader key, and waits up to 0.9 s for it. See pg-witness help \
          if-postgresql-does-not-finish-its-shutdown and consumers-during-a-switchover.",
     ]))]
     WatchShutdown {

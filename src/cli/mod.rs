@@ -37,6 +37,7 @@ mod output;
 mod pager;
 mod parse;
 mod password;
+mod patroni_dcs;
 mod plain_text;
 mod prepare;
 mod query;

@@ -1,6 +1,6 @@
 //! `pg-witness watch-shutdown`: Patroni's `before_stop`. It aborts a shutdown of PostgreSQL that waits
 //! for a lost standby, so that an old primary can rejoin, and ends the logical WAL senders that delay a
-//! shutdown for nothing. It never touches a server that is not stopping.
+//! shutdown for nothing. Unless [`request`] is enabled, it never touches a server that is not stopping.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,6 +18,7 @@ use crate::config::PatroniAccess;
 use crate::reactor::{self, Instant, Timer};
 
 mod processes;
+mod request;
 mod rule;
 mod senders;
 mod sockets;
@@ -28,20 +29,30 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) fn main(file: &Path, is_foreground: bool) -> Result<(), Failure> {
     let lock_file = PatroniAccess::read(file)?.data_dir.join("postmaster.pid");
     if is_foreground {
-        return reactor::block_on(watch(&lock_file)).map_err(Failure::Failed);
+        let watched = match request::hook() {
+            Some(hook) => reactor::block_on(request::stop_and_watch(&lock_file, hook)),
+            None => reactor::block_on(watch(&lock_file)),
+        };
+        return watched.map_err(Failure::Failed);
     }
+    let deadline = reactor::block_on(request::deadline(file));
     // Patroni waits for this process, so only the child touches the data directory, whose disk may hang.
     let child = std::env::current_exe().and_then(|binary| {
         let mut command = Command::new(binary);
         command
             .args(["watch-shutdown", "--foreground"])
             .arg(file)
+            .envs(deadline.map(|_| (request::HOOK_PID, std::process::id().to_string())))
             .stdin(Stdio::null())
             .spawn()
     });
-    child
-        .map(drop)
-        .map_err(|error| Failure::Failed(format!("cannot start the background process: {error}")))
+    let child = child.map_err(|error| {
+        Failure::Failed(format!("cannot start the background process: {error}"))
+    })?;
+    if let Some(end) = deadline {
+        reactor::block_on(request::await_exit(child, end));
+    }
+    Ok(())
 }
 
 /// Returns when the postmaster has exited, was aborted, or is not being stopped.

@@ -8,7 +8,7 @@ set -eu
 cd "$(dirname "$(realpath "$0")")"
 . ./functions.sh
 
-revision=6
+revision=7
 # The revision of version 0.10.0.
 base_revision=5
 config=/etc/patroni/config.yml
@@ -77,6 +77,15 @@ update_functions() {
     sed 's/{role}/write_check/g' privileges.sql | sql -1 -f -
 }
 
+update_hook() {
+    "$is_primary" && [ "$(dynamic postgresql.before_stop)" = 'pg-witness watch-shutdown' ] || return 0
+    hook='env PG_WITNESS_REQUEST_SHUTDOWN=1 pg-witness watch-shutdown'
+    pg-witness config set dynamic "postgresql.before_stop=$hook" >/dev/null ||
+        refuse 'cannot change the dynamic configuration; see pg-witness status'
+    echo 'Changed: before_stop requests the shutdown, which shortens a switchover.'
+    has_changed=true
+}
+
 # The status names each server that this record lacks.
 record_run() {
     set -- "pg_witness_catch_up.$own_record=$revision"
@@ -96,6 +105,7 @@ update_wrappers
 prepare guard
 secure_store
 update_functions
+update_hook
 ! "$is_primary" || prepare rewind-slot
 
 record_run
