@@ -108,7 +108,7 @@ def test_etcd(s: Cluster, case: Case, kind: str) -> None:
     measure_peer(s, case)
 
 
-@scenario(**README_CLUSTER, case=[POWER_CUT, SWITCHOVER], addons=(PreviousRelease,))
+@scenario(**README_CLUSTER, case=COMPARED, addons=(PreviousRelease,))
 def test_previous_release(s: Cluster, case: Case) -> None:
     measure_peer(s, case)
 

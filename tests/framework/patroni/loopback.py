@@ -3,7 +3,6 @@
 The calling process adopts every orphan of the cluster, and ends all its descendants with the cluster."""
 
 import contextlib
-import ctypes
 import json
 import os
 import re
@@ -24,6 +23,7 @@ from psycopg.conninfo import make_conninfo
 from framework import paths
 from framework.ports import free_port
 from framework.process import Process, await_that, run_as
+from framework.reaper import reap_servers
 
 from .application import Application
 from .installation import documented_conninfo
@@ -37,7 +37,6 @@ SERVERS = ("pg1", "pg2")
 ENDING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 LIMIT_S = 180
 #: From linux/prctl.h.
-PR_SET_CHILD_SUBREAPER = 36
 
 
 class LoopbackCluster:
@@ -192,14 +191,6 @@ def _kill(processes: list[psutil.Process]) -> None:
     psutil.wait_procs(processes)
 
 
-def _reap_servers(*_: object) -> None:
-    """Patroni takes an unreaped postmaster for a running one, and a container's PID 1 may reap nothing."""
-    for child in psutil.Process().children():
-        with contextlib.suppress(psutil.Error, ChildProcessError):
-            if child.name() == "postgres":
-                os.waitpid(child.pid, os.WNOHANG)
-
-
 def _ignore_ending_signals() -> None:
     for number in ENDING_SIGNALS:
         signal.signal(number, signal.SIG_IGN)
@@ -217,8 +208,7 @@ def loopback_cluster() -> Iterator[LoopbackCluster]:
     # These variables may name the user's real cluster.
     for name in [name for name in os.environ if name.startswith(("PG", "PATRONI"))]:
         del os.environ[name]
-    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    signal.signal(signal.SIGCHLD, _reap_servers)
+    reap_servers()
     for number in ENDING_SIGNALS:
         signal.signal(number, _interrupt)
     # The status warns of Raft state in RAM, where /tmp often is.
