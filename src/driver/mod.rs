@@ -102,8 +102,8 @@ pub struct Driver {
     pending_member_queries: Semaphore,
     /// The prober of this cluster's servers, once probing has started.
     prober: RefCell<Option<Prober>>,
-    /// Held while we probe a host on a peer's behalf (a `reach` or `knock` request), so that only one
-    /// such probe runs at a time.
+    /// Held while we probe a host on a peer's behalf (a `reach` or `knock` request), so that only two
+    /// such probes run at a time. The test of a standby must not delay that of the primary.
     reach_test: Semaphore,
     /// Rate limits for log messages that remote hosts can trigger (S16).
     throttles: LogThrottles,

@@ -27,7 +27,7 @@ impl Driver {
     }
 
     /// Serves a `reach` request. Returns whether the host of `member` responds within `time_ms`, or
-    /// `None` if that is unknown. Only one test runs at a time, and only against a member.
+    /// `None` if that is unknown. Only two tests run at a time, and only against a member.
     pub(super) async fn reaches(&self, member: &Address, time_ms: u64) -> Option<bool> {
         let time = Duration::from_millis(time_ms);
         let is_valid = time <= FAILURE_TIMEOUT_MAX && self.ask(|it| it.is_member(member));
@@ -40,7 +40,7 @@ impl Driver {
     }
 
     /// Serves a `knock` request. Returns whether the postmaster of `server` responds, or `None` if that
-    /// is unknown. Only one test runs at a time, and only against a server that the probe reaches.
+    /// is unknown. Only two tests run at a time, and only against a server that the probe reaches.
     pub(super) async fn knock(&self, server: &str) -> Option<bool> {
         let reports = self.prober.borrow().as_ref()?.reports(&self.name);
         let report = &reports.iter().find(|it| *it.member == *server)?.report;

@@ -79,7 +79,7 @@ impl Driver {
             sockets: RefCell::default(),
             pending_member_queries: Semaphore::new(limits::PENDING_MEMBER_QUERIES_MAX),
             prober: RefCell::default(),
-            reach_test: Semaphore::new(1),
+            reach_test: Semaphore::new(2),
             throttles: LogThrottles::default(),
         });
         driver.tell(|it| *it.seal_mut() = seal);

@@ -7,6 +7,8 @@
 //! |---|---|---|---|---|---|
 //! | [`fast_failover`] | `fast_failover` | the primary's host is unreachable, or its Patroni and PostgreSQL have exited | rewrites `sync`, and writes the standby's name into the leader key, or deletes that key | S26 | `release-without-rewrite`, `release-ignores-renewal`, `release-without-settling` |
 //! | [`isolated_primary`] | `fast_failover` | the primary's host reaches neither other host | refuses to renew Patroni's lease | S26 | none, because safety does not depend on it |
+//! | [`fast_failover::lost_standby`] | `fast_failover` | the synchronous standby's host is unreachable | deletes that standby's member key | S26 | `removal-without-witness` |
+//! | [`wake`] | `synchronous_mode: true` | `sync` disagrees with the member keys | shows the primary's Patroni a `config` with final spaces | S19 | none, because safety does not depend on it |
 //! | [`stall_failover`] | `stall_timeout` | the primary cannot commit for that time | rewrites `sync`, and writes the standby's name into the leader key | S29 | those of fast failover |
 //! | [`sync_check`] | `probe.sync_check` | Patroni names a first synchronous standby before commits wait for it | refuses that write of `sync` | S30 | `sync-without-proof` |
 //! | [`commit_mark`] | `probe.sync_check` | a server without the latest mark asks to lead | refuses that request, and deletes that server's leader key | S33 | `mark-ignored`, `refusal-forgotten` |
@@ -17,8 +19,8 @@
 //! | [`seal`](crate::seal) | the file `CLUSTER.seal` | `config`, `members/*` or `failsafe` has a value that no server has written | hides that value, and restores the last verified `config` | S35 | `seal-not-verified` |
 //!
 //! Apart from these rules and Patroni's own writes, the leader key changes only when its `ttl` expires (S8), or
-//! when an operator runs `dcs delete` or `recover`. `cli::watch_shutdown` can abort a shutdown that Patroni has
-//! begun, but touches no key.
+//! when an operator runs `dcs delete` or `recover`. `cli::watch_shutdown` can request or abort a shutdown that Patroni has
+//! decided on, but touches no key.
 //!
 //! In each directory, `mod.rs` has the pure rule and the other files any I/O. `api::etcd3` turns a refusal into
 //! etcd's response. `failover::arming` decides whether fast and stall failover are armed, and when a stall
@@ -32,7 +34,10 @@ mod isolated_primary;
 mod key_transfer;
 pub(crate) mod old_primary;
 mod stall_failover;
+mod sync_change;
 mod sync_check;
 mod task;
+mod wake;
 
 pub use self::task::Interventions;
+pub use self::wake::Wakes;

@@ -53,7 +53,7 @@ impl Interventions {
                 sharing.replace(reactor::spawn(async move { this.share(commands).await }));
                 let is_enabled = cluster.postgresql.iter().any(|it| it.fast_failover.enabled);
                 run_while(is_enabled, &mut fast_failover, || {
-                    self.clone().watch_primary(prober.clone())
+                    self.clone().watch_servers(prober.clone())
                 });
             }
             run_while(prober.checks_writes(), &mut stall_failover, || {

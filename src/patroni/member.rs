@@ -155,6 +155,17 @@ impl<'a> MemberKey<'a> {
         matches!(self.state("state"), Some(State::Running | State::Streaming))
     }
 
+    /// Returns `true` if the primary's Patroni would choose this server as a synchronous standby, once it streams.
+    pub fn may_be_synchronous(&self) -> bool {
+        self.is_running() && self.role() == ReportedRole::Replica && !self.has_nosync()
+    }
+
+    fn has_nosync(&self) -> bool {
+        let priority = integer(&self.0, &["tags", "sync_priority"]);
+        let is_known = has(self.release(), PatroniRelease::SYNC_PRIORITY);
+        is_tagged(&self.0, "nosync", priority.filter(|_| is_known))
+    }
+
     /// Returns `true` if Patroni knows no postmaster that accepts connections.
     pub fn is_down(&self) -> bool {
         use State::{Crashed, RestartFailed, StartFailed, Starting, Stopped};
@@ -240,7 +251,6 @@ impl Member {
         let (host, port) = host_and_port(&key.conn_url().unwrap_or_default());
         let priority = |tag, since| integer(json, &["tags", tag]).filter(|_| has(release, since));
         let failover_priority = priority("failover_priority", PatroniRelease::FAILOVER_PRIORITY);
-        let sync_priority = priority("sync_priority", PatroniRelease::SYNC_PRIORITY);
         Self {
             age_ms: ms(row.age),
             expires_in_ms: row.remaining.map(ms),
@@ -261,7 +271,7 @@ impl Member {
             release,
             pending_restart: truth(json, &["pending_restart"]).unwrap_or(false),
             nofailover: is_tagged(json, "nofailover", failover_priority),
-            nosync: is_tagged(json, "nosync", sync_priority),
+            nosync: key.has_nosync(),
             failover_priority: failover_priority.unwrap_or(1),
             zone: key.zone().map(Name::from),
         }

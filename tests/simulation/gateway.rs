@@ -3,11 +3,12 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use pg_witness::api::etcd3::request::Etcd3Request;
+use pg_witness::api::etcd3::request::{Etcd3Request, KeyRange};
 use pg_witness::api::etcd3::response::Etcd3Error;
 use pg_witness::api::etcd3::service::Etcd3Service;
 use pg_witness::config::Etcd3Config;
-use pg_witness::interventions::Interventions;
+use pg_witness::interventions::{Interventions, Wakes};
+use pg_witness::reactor::Instant;
 use serde_json::Value;
 
 pub struct Gateway {
@@ -30,6 +31,12 @@ impl Gateway {
         let answer: Value = serde_json::from_str(&answer).unwrap();
         self.check_term(&answer.get("result").unwrap_or(&answer)["header"]);
         Ok(answer)
+    }
+
+    /// Returns the time at which a watch of the keys below `prefix` would next wake its Patroni.
+    pub fn next_wake(&self, prefix: &str, wakes: &mut Wakes) -> Option<Instant> {
+        self.service
+            .next_wake(&KeyRange::Prefix(prefix.into()), wakes)
     }
 
     /// S19: Patroni stops using a store whose term decreases under the same cluster ID.

@@ -213,6 +213,12 @@ fn intact_server_rejoins_after_the_other_was_reverted() {
     play(Script::IntactServerReturns, [0], |_| {});
 }
 
+/// S26
+#[test]
+fn lost_standby_is_removed_and_an_interrupted_one_is_not() {
+    play(Script::StandbyFails, [1], |_| {});
+}
+
 /// The longest scripts, and further rows of the others, for `tests/run --long`.
 mod long {
     use super::*;

@@ -113,6 +113,7 @@ impl Plan {
                     | ServerReturns
                     | RestingWitnessCrashes
                     | IntactServerReturns
+                    | StandbyFails
                     | SyncCheckFails
                     | PrimaryIsHealthy
                     | PrimaryCannotConnect

@@ -135,17 +135,18 @@ pub fn renew(
 
 /// Adjusts a revision condition for the renewals of the key whose record is `old`. In etcd a
 /// renewal does not change the revision, and Patroni up to 3.1 releases its leader key with a
-/// revision that it read before a renewal.
-pub fn past_renewals(condition: &WriteCondition, old: Option<Record<'_>>) -> WriteCondition {
+/// revision that it read before a renewal. The revisions up to `shown_until` also stand for the present value.
+pub fn past_renewals(
+    condition: &WriteCondition,
+    old: Option<Record<'_>>,
+    shown_until: Option<LogIndex>,
+) -> WriteCondition {
     let entry = |field| LogIndex::new(old?.integer(field)?.try_into().ok()?);
-    match (condition, entry(Field::Written), entry(Field::Index)) {
-        (WriteCondition::WrittenBy(seen), Some(written), Some(renewed))
-            if (written..renewed).contains(seen) =>
-        {
-            WriteCondition::WrittenBy(renewed)
-        }
-        _ => condition.clone(),
-    }
+    let (WriteCondition::WrittenBy(seen), Some(index)) = (condition, entry(Field::Index)) else {
+        return condition.clone();
+    };
+    let current = entry(Field::Written).unwrap_or(index)..=shown_until.unwrap_or(index);
+    WriteCondition::WrittenBy(if current.contains(seen) { index } else { *seen })
 }
 
 /// Deletes a key, or all with a prefix.
@@ -339,7 +340,11 @@ mod tests {
             let call = call_of(&command).unwrap().unwrap();
             store.apply(at(entry), &call, Instant::now());
             for (seen, meant) in (9..).zip(meant) {
-                let found = past_renewals(&WriteCondition::WrittenBy(at(seen)), store.record("k"));
+                let found = past_renewals(
+                    &WriteCondition::WrittenBy(at(seen)),
+                    store.record("k"),
+                    None,
+                );
                 assert_eq!(found, WriteCondition::WrittenBy(at(meant)), "{entry}");
             }
         }

@@ -9,9 +9,10 @@ use super::request::KeyRange;
 use super::response;
 use super::response_memory::hold_response;
 use super::service::Etcd3Service;
+use crate::interventions::Wakes;
 use crate::kv::Record;
 use crate::net::Stream;
-use crate::reactor::within;
+use crate::reactor::{before, within};
 use crate::seal::Shown;
 use crate::util::limits::ETCD3_RESPONSE_TIME_MAX;
 
@@ -40,7 +41,7 @@ pub async fn serve(
     }
     let mut next = from;
     let mut is_new = true;
-    let mut opened = None;
+    let (mut opened, mut wakes) = (None, Wakes::default());
     loop {
         let changed = service.member.store_changes();
         service.observe_seals();
@@ -58,7 +59,10 @@ pub async fn serve(
             // sent.
             let is_same_log = *opened.get_or_insert(view.reopened) == view.reopened;
             let Some(changes) = view.recent.since(begin).filter(|_| is_same_log) else {
-                return (created, Some(response::watch_canceled(header)), true);
+                return (
+                    [created, Some(response::watch_canceled(header)), None],
+                    true,
+                );
             };
             let mut changes = changes
                 .filter_map(|change| {
@@ -75,28 +79,30 @@ pub async fn serve(
                 .peekable();
             let has_changed = changes.peek().is_some();
             let events = has_changed.then(|| response::watch_events(header, changes));
-            (created, events, false)
+            let wake = service.wake_message(&view, keys, &mut wakes);
+            ([created, events, wake], false)
         }) else {
             // The member no longer follows its cluster. Patroni retries here or at another member.
             return send(stream, chunk("")).await;
         };
         is_new = false;
-        let (created, events, ends) = messages;
-        let messages = [created, events].into_iter().flatten();
+        let (messages, ends) = messages;
+        let messages = messages.into_iter().flatten();
         for text in messages.map(|message| chunk(&format!("{message}\n"))) {
             send(stream, text).await?;
         }
         if ends {
             return send(stream, chunk("")).await;
         }
-        smol::future::or(
-            async {
-                changed.await;
-                Ok(())
-            },
-            left(stream),
-        )
-        .await?;
+        let next_wake = service.next_wake(keys, &mut wakes);
+        let has_news = async {
+            match next_wake {
+                Some(at) => _ = before(at, changed).await,
+                None => changed.await,
+            }
+            Ok(())
+        };
+        smol::future::or(has_news, left(stream)).await?;
     }
 }
 

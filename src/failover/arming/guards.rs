@@ -211,18 +211,22 @@ impl ServerPair<'_> {
         timeout: Duration,
     ) -> Option<ReleasePlan> {
         let primary = self.primary;
+        let host_of = |member: &RaftMember| PrimaryWatch::Host {
+            member: member.address.clone(),
+            witness: self.witness.address.clone(),
+        };
         let watch = if self.on_standby.this {
-            PrimaryWatch::Host {
-                member: self.on_primary.address.clone(),
-                witness: self.witness.address.clone(),
-            }
+            host_of(self.on_primary)
         } else {
             // The end of Patroni's watch is the sign that it has exited.
             raft.etcd3
                 .filter(|store| self.on_primary.this && store.watches > 0)?;
             let url = primary.probe.as_ref()?.rest_api_url.as_deref();
             let (host, _) = rest_api::host(url).ok()?;
+            let config = &scope.config;
+            let helps = config.synchronous_mode == SyncMode::On && !config.synchronous_mode_strict;
             PrimaryWatch::Processes {
+                of_standby: helps.then(|| host_of(self.on_standby).into()),
                 rest_api: (host.name.to_string(), host.port),
                 standby: self.standby.key.host.clone().zip(self.standby.key.port)?,
             }

@@ -160,9 +160,9 @@ impl ReleasePlan {
 /// The failure that a member can prove from where it runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PrimaryWatch {
-    /// On the standby's host: the primary's host is unreachable.
+    /// The other server's host is unreachable.
     Host {
-        /// The Raft address of the member on the primary's host.
+        /// The Raft address of the member on that host.
         member: String,
         /// The Raft address of the witness, which must confirm it.
         witness: String,
@@ -173,6 +173,8 @@ pub enum PrimaryWatch {
         rest_api: (String, u16),
         /// The host and port of the standby's PostgreSQL, for `interventions::isolated_primary`.
         standby: (String, u16),
+        /// The watch of the standby's host, if commits would resume as soon as that standby's member key is deleted.
+        of_standby: Option<Box<Self>>,
     },
 }
 

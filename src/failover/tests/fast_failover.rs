@@ -94,11 +94,19 @@ fn each_member_watches_for_the_failure_that_it_can_prove() {
         witness: "10.0.0.9:5010".into(),
     };
     let (rest_api, standby) = (("10.0.0.1".into(), 8008), ("10.0.0.2".into(), 5432));
+    let of_standby = Some(Box::new(PrimaryWatch::Host {
+        member: "10.0.0.2:5010".into(),
+        witness: "10.0.0.9:5010".into(),
+    }));
     let watches = [0, 1, 2].map(|this| Timeline::armed(this).watch(30));
     assert_eq!(
         watches,
         [
-            Some(PrimaryWatch::Processes { rest_api, standby }),
+            Some(PrimaryWatch::Processes {
+                rest_api,
+                standby,
+                of_standby
+            }),
             Some(host),
             None
         ]

@@ -27,6 +27,7 @@ use crate::member::Member;
 use crate::patroni::Key;
 use crate::reactor::Instant;
 
+pub(super) mod lost_standby;
 mod task;
 
 /// How long to wait before checking again while the preconditions of fast failover are not met.

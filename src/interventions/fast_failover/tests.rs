@@ -28,6 +28,10 @@ pub fn plan(is_on_standby: bool) -> ReleasePlan {
             PrimaryWatch::Processes {
                 rest_api: ("pg1".into(), 8008),
                 standby: ("pg2".into(), 5432),
+                of_standby: Some(Box::new(PrimaryWatch::Host {
+                    member: "pg2:2222".into(),
+                    witness: "w:2222".into(),
+                })),
             }
         },
     }

@@ -2,10 +2,12 @@
 //! S30 (proven synchronous standby). `probe::sync_check` obtains the proof.
 //!
 //! After each write of `sync`, and while Patroni tries to name a first standby, the check runs until
-//! commits behave as that key says. Without a proof, a first standby is refused for any length of time.
+//! commits behave as that key says. It also runs while a first standby is expected, so that the proof precedes that
+//! write. Without a proof, a first standby is refused for any length of time.
 
 use std::time::Duration;
 
+use super::sync_change::{Expectation, SyncChange};
 use crate::failover::{SyncResult, SyncState};
 use crate::kv::Store;
 use crate::patroni::conn_url::{self, Host};
@@ -36,6 +38,8 @@ pub struct SyncSubject {
     /// The PostgreSQL server of the key's leader, unless that has no member key.
     pub host: Option<Host>,
     has_standby: bool,
+    /// The first standby that Patroni is expected to name.
+    addition: Option<SyncChange>,
     /// Whether commits wait even without a standby in the key.
     is_strict: bool,
     /// Whether the primary's Patroni recovers from a refused write of that key. That is assumed while
@@ -72,6 +76,7 @@ impl SyncSubject {
             version: store.record(&Key::Sync.at(path))?.version()?,
             host: hosts.and_then(|it| it.into_iter().next()),
             has_standby: !sync.standbys.is_empty(),
+            addition: SyncChange::expected(store, seal, path).filter(|_| sync.standbys.is_empty()),
             is_strict: config.synchronous_mode_strict,
             tolerates_refusal: primary
                 .release()
@@ -98,6 +103,8 @@ pub struct SyncProgress {
     began: Instant,
     /// The first and the last refusal of the write that Patroni is repeating.
     refused: Option<(Instant, Instant)>,
+    expectation: Expectation,
+    expects_standby: bool,
     /// The latest result, unless it is too early for one.
     pub result: Option<SyncResult>,
 }
@@ -108,6 +115,8 @@ impl SyncProgress {
         Self {
             began: now,
             refused: None,
+            expectation: Expectation::default(),
+            expects_standby: false,
             result: stored.filter(|it| it.state == SyncState::Confirmed),
         }
     }
@@ -119,6 +128,10 @@ impl SyncProgress {
 
     /// Returns `true` if the check must run.
     pub fn needs_check(&self) -> bool {
+        self.expects_standby || self.needs_result()
+    }
+
+    fn needs_result(&self) -> bool {
         self.is_refusing() || self.state() != Some(SyncState::Confirmed)
     }
 
@@ -143,7 +156,8 @@ impl SyncProgress {
         {
             self.result = None;
         }
-        if !self.needs_check() {
+        self.expects_standby = self.expectation.observe(subject.addition.clone(), now);
+        if !self.needs_result() {
             return;
         }
         let must_wait = subject.has_standby || self.is_refusing();
@@ -180,4 +194,4 @@ impl SyncProgress {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -6,14 +6,15 @@ use pysyncobj::{Value, command};
 use super::*;
 use crate::interventions::key_transfer::rewrite_sync;
 use crate::interventions::key_transfer::tests::TestStore;
+use crate::interventions::sync_change::tests::RUNS;
 use crate::member::report::sync_results;
 use crate::seal::tests::enforcing;
 
-const PATH: &str = "/service/orders";
-const ALONE: &str = r#"{"leader": "a", "sync_standby": null}"#;
-const PAIR: &str = r#"{"leader": "a", "sync_standby": "b"}"#;
+pub const PATH: &str = "/service/orders";
+pub const ALONE: &str = r#"{"leader": "a", "sync_standby": null}"#;
+pub const PAIR: &str = r#"{"leader": "a", "sync_standby": "b"}"#;
 
-fn set(store: &mut TestStore, key: &str, value: &str, sync_version: i64) {
+pub fn set(store: &mut TestStore, key: &str, value: &str, sync_version: i64) {
     let stored = Value::dict([
         ("value", Value::str(value)),
         ("created", Value::Float(1.0)),
@@ -173,4 +174,25 @@ fn proof_holds_for_one_version_of_the_key_and_outlasts_its_rewrite() {
     assert_eq!(state(&store), Some(SyncState::Confirmed));
     set(&mut store, &Key::Sync.at(PATH), PAIR, 0);
     assert_eq!(state(&store), Some(SyncState::Pending));
+}
+
+#[test]
+fn check_runs_for_a_while_before_patroni_names_an_expected_standby() {
+    let (_, alone) = cluster(ALONE, "4.1.0");
+    let store = crate::interventions::sync_change::tests::store("a", ALONE, RUNS);
+    let expecting = SyncSubject::of(&store.0, &Seal::default(), PATH).unwrap();
+    let (confirmed, start) = (Some(SyncState::Confirmed.into()), Instant::now());
+    let mut progress = SyncProgress::new(confirmed.clone(), start);
+    for (subject, at_s, runs) in [
+        (&alone, 0, false),
+        (&expecting, 1, true),
+        (&expecting, 10, true),
+        (&expecting, 11, false),
+    ] {
+        progress.observe(subject, &CommitBehaviour::StillWaits, start + seconds(at_s));
+        assert_eq!(
+            (progress.needs_check(), &progress.result),
+            (runs, &confirmed)
+        );
+    }
 }

@@ -89,6 +89,8 @@ pub struct SyncPair {
     pub handovers: Cell<u64>,
     /// The number of releases that were begun, and defeated or not confirmed.
     pub defeats: Cell<u64>,
+    /// The number of a standby's member keys that were deleted early.
+    pub removals: Cell<u64>,
     servers: RefCell<BTreeMap<IpAddr, Server>>,
     changed: Event,
     /// For each timeline from 1 on, the position at which it began.
@@ -192,6 +194,8 @@ impl SyncPair {
             .update(|it| it + handovers + count("fast failover: released"));
         let defeats = count("keeps the leader key for now") + count("may still take effect");
         self.defeats.update(|it| it + defeats);
+        self.removals
+            .update(|it| it + count("deleted the member key of the standby"));
         let is_intact = hosts.iter().all(|it| !self.server(*it).was_reverted);
         ensure(
             !is_intact || count("mark: a server may not lead") == 0,

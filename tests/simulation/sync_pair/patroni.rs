@@ -6,12 +6,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use pg_witness::driver::Driver;
-use pg_witness::reactor::{self, Timer, simulated, within};
+use pg_witness::interventions::Wakes;
+use pg_witness::reactor::{self, Instant, Timer, before, simulated, within};
 use serde_json::{Value, json};
 use smol::future::or;
 
 use super::dcs::{Dcs, Keys};
-use super::{OnDrop, SyncPair, postgres, stored};
+use super::{OnDrop, PATH, SyncPair, postgres, stored};
 use crate::gateway::Gateway;
 use crate::ha::{name, serve};
 use crate::journal;
@@ -57,6 +58,7 @@ pub async fn run(pair: &Rc<SyncPair>, host: IpAddr, member: &Driver, gateway: &G
         keys: Keys::new(),
     };
     let cycles = async {
+        let mut wakes = Wakes::default();
         loop {
             let next = simulated::passed() + settings.loop_wait;
             let is_leader = patroni.cycle().await == Some(true);
@@ -71,7 +73,12 @@ pub async fn run(pair: &Rc<SyncPair>, host: IpAddr, member: &Driver, gateway: &G
             let holder = patroni.keys.get("leader").map(|it| it.value.clone());
             let changes = async {
                 while is_leader || stored(member, "leader").map(|it| it.0) == holder {
-                    member.store_changes().await;
+                    let changed = member.store_changes();
+                    match gateway.next_wake(PATH, &mut wakes) {
+                        Some(at) if at <= Instant::now() => return drop(wakes.wake("", at)),
+                        Some(at) => _ = before(at, changed).await,
+                        None => changed.await,
+                    }
                 }
             };
             within(next.saturating_sub(simulated::passed()), changes).await;

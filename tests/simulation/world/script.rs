@@ -128,12 +128,14 @@ pub enum Script {
     RestingWitnessCrashes,
     /// A server's disk is reverted, and the other server returns after the Raft group has continued without it.
     IntactServerReturns,
+    /// The standby of a pair is interrupted, and then fails.
+    StandbyFails,
 }
 
 impl Script {
     /// Every script.
     #[allow(dead_code)] // Only `simulate` selects by name.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::UplinkFails,
@@ -167,6 +169,7 @@ impl Script {
         Self::Batches,
         Self::RestingWitnessCrashes,
         Self::IntactServerReturns,
+        Self::StandbyFails,
     ];
 }
 
@@ -244,6 +247,7 @@ impl World {
             Script::Batches => self.batches(rows),
             Script::RestingWitnessCrashes => self.resting_witness_crashes(rows),
             Script::IntactServerReturns => self.intact_server_returns(rows),
+            Script::StandbyFails => self.standby_fails(rows),
         }
     }
 

@@ -26,6 +26,7 @@ use crate::kv::{ProposalError, SpeculativeStore, call_of};
 use crate::member::replication::client::StoreView;
 use crate::patroni::Key;
 use crate::reactor::{self, Instant};
+use crate::seal;
 use crate::transport::budget::Class;
 use crate::transport::budget::cpu::Account;
 use crate::util::bugs::{Bug, planted};
@@ -39,6 +40,7 @@ mod leasing;
 mod marked;
 mod sealing;
 mod sync_key;
+mod waking;
 
 /// Limits the keys of a lease that are written at once, and the attempts of a renewal or a
 /// transaction. Patroni has two keys under a lease.
@@ -404,8 +406,13 @@ impl Etcd3Service {
             return Ok((self.header_now()?, None));
         }
         let key = tried.operation.key();
-        let meant =
-            || self.view(|view| command::past_renewals(&tried.condition, view.store.record(key)));
+        let meant = || {
+            self.view(|view| {
+                // A wake shows `config` at a later revision than that of its last write.
+                let shown_until = seal::is_config(key).then_some(view.applied);
+                command::past_renewals(&tried.condition, view.store.record(key), shown_until)
+            })
+        };
         for _ in 0..RENEWALS_MAX {
             let condition = meant()?;
             let (committed, done) = match &tried.operation {

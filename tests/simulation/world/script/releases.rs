@@ -22,6 +22,9 @@ const ARMING_TIME_MAX: Duration = Duration::from_secs(240);
 /// The longest time from a failure of the primary to the first commit of the new one.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// The longest time from a failure of the standby to the next commit.
+const REMOVAL_TIME_MAX: Duration = seconds(4);
+
 /// The longest pause of a host. Patroni itself is safe only if a cycle takes less than `ttl`.
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
@@ -249,6 +252,9 @@ impl World {
             let releases = pair.releases.get();
             format!("S26: {row}: {releases} releases, and the first commit at {first:?}")
         })?;
+        ensure(pair.removals.get() == 0, || {
+            format!("S26: {row}: the failed primary has removed its standby")
+        })?;
         let is_handed_over = pair.handovers.get() == 1;
         ensure(is_handed_over == (outage != Outage::Killed), || {
             format!("S26: {row}: handed over: {is_handed_over}")
@@ -257,6 +263,37 @@ impl World {
         self.set_outage(roles, outage, false);
         self.pass(seconds(10))?;
         Ok(self.count_releases(row, first.unwrap() - began))
+    }
+
+    /// Measures the time for which commits wait for a lost standby. An interruption of 2.5 s first removes none.
+    pub(super) fn standby_fails(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
+        use Outage::{Deaf, Mute, Partition, Pause, PowerCut};
+        let leader = rows.pick(&Role::ALL);
+        let outage = rows.pick(&[PowerCut, Partition, Mute, Pause]);
+        let interruption = rows.pick(&[Pause, Partition, Deaf, Mute]);
+        self.start_pair(false);
+        let pair = self.registry.pair.clone();
+        let of_standby = |Roles([primary, standby, witness])| Roles([standby, primary, witness]);
+        let roles = of_standby(self.stage_pair(leader)?);
+        let row = self.begin_row(format!("{outage:?}, Raft leader {leader:?}"));
+        self.set_outage(roles, interruption, true);
+        self.pass(Duration::from_millis(2_500))?;
+        self.set_outage(roles, interruption, false);
+        self.pass(seconds(10))?;
+        ensure(pair.removals.get() == 0, || {
+            format!("S26: {row}: the standby is removed after a short {interruption:?}")
+        })?;
+        let roles = of_standby(self.stage_pair(leader)?);
+        self.set_outage(roles, outage, true);
+        self.pass(seconds(1))?;
+        let commits = pair.commits.get();
+        let time = seconds(1) + self.time_until(seconds(90), |_| pair.commits.get() > commits)?;
+        ensure(time <= REMOVAL_TIME_MAX && pair.releases.get() == 0, || {
+            format!("S26: {row}: commits have waited for {time:?}")
+        })?;
+        self.set_outage(roles, outage, false);
+        self.stage_pair(leader)?;
+        Ok(self.count_releases(row, time))
     }
 
     /// Interrupts the primary again and again, amid other faults.
@@ -340,6 +377,9 @@ impl World {
             let pair = &self.registry.pair;
             ensure(pair.releases.get() + pair.defeats.get() == 0, || {
                 format!("S26: {row}: the key of a healthy primary is released")
+            })?;
+            ensure(pair.removals.get() == 0, || {
+                format!("S26: {row}: a standby that the witness reaches is removed")
             })?;
             if simulated::passed() >= self.plan.time {
                 break;
