@@ -10,7 +10,7 @@ use std::process::Command;
 
 use futures_lite::future::block_on;
 
-use crate::disk::{Condition, Disk, DiskError, Worker, set_aside};
+use crate::disk::{Checkpoint, Condition, Disk, DiskError, Worker, set_aside};
 
 use super::rig::{entry, index, vote};
 use crate::disk::simulated::SimulatedDisk;
@@ -293,4 +293,32 @@ fn folders_that_are_opened_at_the_same_time_keep_apart() {
     }
     let twice = open(&[&dirs[0], &dirs[0]]);
     assert_eq!(twice.iter().filter(|opened| opened.is_ok()).count(), 1);
+}
+
+/// The later operations wait while another thread begins the segment, and nobody awaits the release.
+#[test]
+fn operations_keep_their_order_while_many_clusters_begin_segments() {
+    let (folder, worker) = (Folder::new("segments"), Worker::start().unwrap());
+    let dirs = Vec::from_iter((0..8).map(|number| folder.0.join(number.to_string())));
+    let disks = Vec::from_iter(dirs.iter().map(|it| Disk::open(it, &worker).unwrap().0));
+    for last in 1..20 {
+        for disk in &disks {
+            let appended = entry(last, 1, b"a");
+            let checkpoint = Checkpoint {
+                last: (0, appended.entry.id),
+                body: b"state".as_slice().into(),
+            };
+            drop(disk.append(vec![appended.clone()], index(last)));
+            disk.note_commit(index(last));
+            drop(disk.checkpoint(checkpoint, vec![appended], index(last)));
+        }
+    }
+    for disk in disks {
+        drop(disk.append(vec![entry(20, 1, b"b")], index(19)));
+    }
+    for dir in dirs {
+        let (_, recovered) = Disk::open(&dir, &worker).unwrap();
+        assert_eq!(recovered.checkpoint.unwrap().last.1.index, index(19));
+        assert_eq!(recovered.entries.last(), Some(&entry(20, 1, b"b")));
+    }
 }
