@@ -45,10 +45,12 @@ const WITHOUT_KEY: [&str; 11] = [
 /// The prefixes of the variables that [`overlay_checked`] reads.
 const CHECKED: [&str; 2] = [NOTIFY_PREFIX, PROBE_PREFIX];
 
-/// The prefixes of variables that belong to the test tools, or that Kubernetes and Docker set for a
+/// The prefixes of variables that belong to the test tools or to `watch-shutdown`, or that Kubernetes and Docker set for a
 /// service named pg-witness.
-const OF_OTHERS: [&str; 10] = [
+const OF_OTHERS: [&str; 12] = [
     "PG_WITNESS_DEFAULT_NTP",
+    "PG_WITNESS_HOOK_PID",
+    "PG_WITNESS_REQUEST_SHUTDOWN",
     "PG_WITNESS_MAINTAINER",
     "PG_WITNESS_POSTGRES",
     "PG_WITNESS_SCREENSHOTS",

@@ -176,32 +176,32 @@ fn catch_up_script_is_named_until_it_has_run_on_each_server() {
         (MAP, r#"{"servers": {"b": 5}}"#, "0.10.0 a."),
         (
             MAP,
-            r#"{"primary": 7, "servers": {"a": 7, "b": 4}}"#,
+            r#"{"primary": 6, "servers": {"a": 6, "b": 4}}"#,
             "0.10.0 b.",
         ),
         (
             MAP,
-            r#"{"primary": 4, "servers": {"a": 7, "b": 7}}"#,
+            r#"{"primary": 4, "servers": {"a": 6, "b": 6}}"#,
             "0.10.0 a.",
         ),
-        (MAP, r#"{"primary": 5, "servers": {"a": 5, "b": 7}}"#, "a."),
+        (MAP, r#"{"primary": 5, "servers": {"a": 5, "b": 6}}"#, "a."),
         (
             MAP,
-            r#"{"primary": 7, "servers": {"a": 7, "replaced": 5}}"#,
+            r#"{"primary": 6, "servers": {"a": 6, "replaced": 5}}"#,
             "b.",
         ),
         (MAP, r#"{"generated": 5}"#, "a and b."),
         (
             MAP,
-            r#"{"generated": 5, "servers": {"a": 7, "b": 7}}"#,
+            r#"{"generated": 5, "servers": {"a": 6, "b": 6}}"#,
             "a.",
         ),
         (
             MAP,
-            r#"{"generated": 5, "primary": 7, "servers": {"a": 7, "b": 8}}"#,
+            r#"{"generated": 5, "primary": 6, "servers": {"a": 6, "b": 7}}"#,
             "",
         ),
-        (MAP, r#"{"generated": 7}"#, ""),
+        (MAP, r#"{"generated": 6}"#, ""),
         ("admins root postgres", "null", ""),
     ] {
         let mut case = Case::healthy();

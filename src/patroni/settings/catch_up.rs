@@ -15,7 +15,7 @@ pub const KEY: &str = "key";
 pub const NEXT_KEY: &str = "next_key";
 
 /// The revision of the settings that `new-cluster` writes, and that the script adds.
-pub const REVISION: u64 = 7;
+pub const REVISION: u64 = 6;
 
 /// The revision of version 0.10.0. The script has only the later steps.
 const BASE_REVISION: u64 = 5;

@@ -8,7 +8,7 @@ set -eu
 cd "$(dirname "$(realpath "$0")")"
 . ./functions.sh
 
-revision=7
+revision=6
 # The revision of version 0.10.0.
 base_revision=5
 config=/etc/patroni/config.yml

@@ -137,7 +137,8 @@ fn further_member_is_a_server_unless_it_is_a_read_replica() {
         cluster.voters.extend(votes.then_some(address));
         let text = cluster.text("");
         assert_eq!(text.contains("server pg3 10.0.4.1:5432 "), is_server);
-        let rule = "{ srv_is_up(pg1.recently) } !{ srv_is_up(pg3) } !{ srv_is_up(pg2) }\n";
+        let rule =
+            "checks/pg1) } !{ srv_is_up(orders-quick/pg3) } !{ srv_is_up(orders-quick/pg2) }\n";
         assert_eq!(text.contains(rule), is_server);
         assert!(!text.contains("10.0.4.1/32"));
     }
