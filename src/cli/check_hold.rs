@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use super::failure::{EXIT_NO, Failure};
 use super::output::print;
-use super::patroni_dcs;
+use super::patroni_dcs::{self, Consistency};
 use crate::config::{PatroniDcs, shown};
 use crate::failover::Hold;
 use crate::reactor;
@@ -20,7 +20,12 @@ pub(super) fn main(file: &Path) -> Result<ExitCode, Failure> {
     };
     let key = Hold::key(&dcs.path, &dcs.server);
     for endpoint in &dcs.endpoints {
-        match reactor::block_on(patroni_dcs::read(&dcs, endpoint, &key)) {
+        match reactor::block_on(patroni_dcs::read(
+            &dcs,
+            endpoint,
+            &key,
+            Consistency::Linearizable,
+        )) {
             Ok(None) => return Ok(ExitCode::SUCCESS),
             Ok(Some(_)) => {
                 print(&format!(

@@ -17,11 +17,21 @@ const RESPONSE_TIME_MAX: Duration = Duration::from_secs(2);
 
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
-/// Returns the value of `key`, or `None` if the key is absent. The read is linearizable.
+/// The state that a read must see.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Consistency {
+    /// Every acknowledged write, which needs a quorum.
+    Linearizable,
+    /// What the store has applied, as in Patroni's own cache.
+    Local,
+}
+
+/// Returns the value of `key`, or `None` if the key is absent.
 pub(super) async fn read(
     dcs: &PatroniDcs,
     endpoint: &Endpoint,
     key: &str,
+    consistency: Consistency,
 ) -> io::Result<Option<Vec<u8>>> {
     let mut session = Value::Null;
     if let Some((name, password)) = &dcs.login {
@@ -33,7 +43,7 @@ pub(super) async fn read(
     }
     let token = session.get("token").and_then(Value::as_str);
     let token = token.filter(|it| !it.contains(char::is_control));
-    let range = json!({"key": BASE64_STANDARD.encode(key)});
+    let range = json!({"key": BASE64_STANDARD.encode(key), "serializable": consistency == Consistency::Local});
     let found = post(endpoint, "/v3/kv/range", token, &range).await?;
     let value = |pair: &Value| BASE64_STANDARD.decode(pair.get("value")?.as_str()?).ok();
     Ok(found

@@ -16,9 +16,9 @@ const THREADS_MAX: usize = 48;
 /// A cluster that another thread has.
 struct Lent {
     thread: JoinHandle<Option<OpenCluster>>,
-    /// Its jobs since then.
+    /// The jobs that have arrived for the cluster meanwhile.
     jobs: Vec<Job>,
-    /// A failure of the shared positions since then.
+    /// A failure of the shared positions in that time.
     failure: Option<DiskError>,
 }
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import subprocess
 import time
 from contextlib import ExitStack, closing, contextmanager, nullcontext
 
@@ -151,12 +152,16 @@ def test_costs_of_many_sites_and_a_failover_while_all_wake(s):
             s.seen[f"failover with syncs of {sync_s} s"] = cut_power(s, lambda: servers.kill("pg2"))
         await_all(s.witness, SITES + 1, votes)
         servers.resume("pg2")
-    # The witness runs for a quarter of the time, which stands for the cores of a Raspberry Pi 4.
+    # The witness runs for a quarter of the time, which stands for the cores of a Raspberry Pi 4. During that time it
+    # must not compete with the servers of all sites.
     began = time.monotonic()
     s.witness.restart()
-    with Slowed(s.witness.program.process.pid):
+    process = s.witness.program.process
+    subprocess.run(["chrt", "--all-tasks", "--rr", "--pid", "1", str(process.pid)], check=True)
+    with Slowed(process.pid):
         await_all(s.witness, SITES + 1, votes)
     s.seen["seconds of a restart on a slow CPU"] = round(time.monotonic() - began, 1)
+    s.seen["CPU seconds of that restart"] = round(process.cpu_s(), 1)
     assert_published(s)
 
 

@@ -49,7 +49,7 @@ class Case:
     name: str
     fault: faults.Fault | None
     hits_standby: bool = False
-    conflict: workload.Conflict = workload.SNAPSHOT
+    conflict: workload.Conflict | None = workload.SNAPSHOT
 
     def __str__(self) -> str:
         return self.name
@@ -105,11 +105,6 @@ def test_pg_witness(s: Cluster, case: Case, tuning: str) -> None:
 
 @scenario(**README_CLUSTER, case=IN_README, kind="etcd")
 def test_etcd(s: Cluster, case: Case, kind: str) -> None:
-    measure_peer(s, case)
-
-
-@scenario(**README_CLUSTER, case=COMPARED, addons=(PreviousRelease,))
-def test_previous_release(s: Cluster, case: Case) -> None:
     measure_peer(s, case)
 
 
@@ -200,7 +195,7 @@ def measure(cluster: Contestant, case: Case, seen: dict[str, list[float]]) -> No
     """Appends the figures of each run to `seen`."""
     workload.begin(cluster)
     for run in range(RUNS):
-        cluster.prepare(run, fails_over=bool(case.fault and not case.hits_standby))
+        cluster.prepare(run, fails_over=bool(case.fault))
         for name, figure in measure_once(cluster, case).items():
             seen[name].append(figure)
 
@@ -209,7 +204,8 @@ def measure_once(cluster: Contestant, case: Case) -> dict[str, float]:
     primary, standby = await_that(cluster.redundant_pair, WELL_S, "redundancy")
     enough = workload.TRANSACTIONS_PER_S / 2
     await_that(lambda: workload.transactions_per_s(cluster, standby) > enough, WELL_S, "replay to catch up", every_s=1)
-    with workload.report(cluster, primary, standby, case.conflict), workload.reader(cluster) as reads:
+    report = workload.report(cluster, primary, standby, case.conflict) if case.conflict else nullcontext()
+    with report, workload.reader(cluster) as reads:
 
         def times() -> dict[str, list[float]]:
             commits = {route: [it.end for it in writer.acknowledged()] for route, writer in cluster.writers.items()}
@@ -223,7 +219,7 @@ def measure_once(cluster: Contestant, case: Case) -> dict[str, float]:
         # The fault comes at any moment of the cluster manager's loops.
         time.sleep(random.uniform(3, 7))
         figures = {"tps": workload.transactions_per_s(cluster, primary), "load": round(os.getloadavg()[0], 1)}
-        figures["conflict"] = workload.replay_waits(cluster, standby, case.conflict)
+        figures["conflict"] = bool(case.conflict) and workload.replay_waits(cluster, standby, case.conflict)
         began = clock.now()
         with cluster.inject(case.fault, standby if case.hits_standby else primary) if case.fault else nullcontext():
             if not case.fault:

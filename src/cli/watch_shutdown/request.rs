@@ -11,7 +11,7 @@ use futures_lite::future::or;
 use rustix::process::{Pid, Signal, getppid, kill_process, test_kill_process};
 
 use super::{read_lock_file, watch};
-use crate::cli::patroni_dcs;
+use crate::cli::patroni_dcs::{self, Consistency};
 use crate::config::PatroniDcs;
 use crate::patroni::Key;
 use crate::reactor::{Instant, Timer, before, within};
@@ -38,7 +38,7 @@ pub(super) async fn deadline(file: &Path) -> Option<Instant> {
     let key = Key::Leader.at(&dcs.path);
     let holder = within(
         DCS_TIME_MAX,
-        patroni_dcs::read(&dcs, dcs.endpoints.first()?, &key),
+        patroni_dcs::read(&dcs, dcs.endpoints.first()?, &key, Consistency::Local),
     );
     (holder.await?.ok()?? == dcs.server.as_bytes()).then_some(end)
 }

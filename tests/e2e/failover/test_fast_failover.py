@@ -19,6 +19,7 @@ from framework.patroni.early_release import (
     hosts,
     patronictl,
     releases,
+    removals,
     state,
 )
 from framework.patroni.failover_time import (
@@ -270,7 +271,7 @@ def _disturb(s: Cluster, nuisance: str) -> None:
         s.endure(FAULT_S)
 
 
-@scenario(delay_ms=[0, 150], tuning=UNTUNED)
+@scenario(delay_ms=[0, 60, 150], tuning=UNTUNED)
 @scenario(delay_ms=0, tuning=TUNED)
 def test_no_release_amid_nuisances(s: Cluster, delay_ms: int, tuning: str, soak_s: float) -> None:
     # It lasts for --soak-minutes. Each nuisance begins while fast failover is armed.
@@ -287,6 +288,7 @@ def test_no_release_amid_nuisances(s: Cluster, delay_ms: int, tuning: str, soak_
         s.seen = {"minutes": round((clock.now() - began) / 60, 1), "nuisances": count}
     s.seen["replication_timeouts"] = replication_timeouts(s)
     assert not releases(s, began), releases(s, began)[0].text
+    assert not removals(s, began), removals(s, began)[0].text
 
 
 def _expect_expiry(s: Cluster) -> None:

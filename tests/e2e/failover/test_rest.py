@@ -85,7 +85,8 @@ def test_intact_server_rejoins_a_group_that_lacks_its_last_entries(s, reverted):
     old = s.in_role(reverted)
     intact = s.other(old)
     s.await_raft(*s.nodes, limit_s=120)
-    revert_whole_server(s, old, lambda: (s.witness.machine.unplug(), s.endure(s.timing["loop_wait"])))
+    # The leader must give up its connection, or the witness would still receive the last entries.
+    revert_whole_server(s, old, lambda: (s.witness.machine.unplug(), s.endure(4 + 2 * s.timing["loop_wait"])))
     s.witness.machine.plug()
     old.start()
     s.await_raft(old.name, "witness")
@@ -94,11 +95,12 @@ def test_intact_server_rejoins_a_group_that_lacks_its_last_entries(s, reverted):
 
     def serves():
         assert not re.search(r"\breset\b", (intact.get("status.txt") or "") + page(s, "status.txt"))
-        return f"members/{intact}" in s.witness.host.shell("pg-witness dcs list", check=False).stdout and intact.votes()
+        is_archived = list(intact.host.path(f"{STORE_DIR}/{SCOPE}").glob("stale-*/log-a"))
+        keys = s.witness.host.shell("pg-witness dcs list", check=False).stdout
+        return is_archived and f"members/{intact}" in keys and intact.votes()
 
     await_that(serves, LIMIT_S, s.describe)
     s.seen["seconds"] = round(clock.now() - began, 1)
-    assert list(intact.host.path(f"{STORE_DIR}/{SCOPE}").glob("stale-*/log-a"))
     advice.await_role(s, intact, "primary")
     restore_redundancy(s)
 

@@ -10,7 +10,7 @@ from framework.patroni import faults, judgement, stalls
 from framework.patroni.cluster import await_that
 from framework.patroni.cuts import await_whole
 from framework.patroni.dcs_proxy import PROXY_PORT, DcsKey, DcsProxy
-from framework.patroni.early_release import await_history
+from framework.patroni.early_release import await_history, removals
 from framework.patroni.failover_time import first_commit
 from framework.patroni.installation import use_plain_store
 from framework.patroni.node import POSTGRES_PORT, unverified_tls
@@ -333,5 +333,6 @@ def test_stall_soak(s, soak_s):
     s.seen["batches"] = len(s.batches.acknowledged())
     assert s.seen["armed"] > s.seen["rounds"] / 2, f"stall failover was mostly not armed: {s.seen}"
     assert not attempts(s, s.began), attempts(s, s.began)[0].text
+    assert not removals(s, s.began)
     s.await_unchanged(primary)
     assert not judgement.lost_writes(s)

@@ -8,7 +8,7 @@ from framework.patroni import faults, services
 from framework.patroni.administration import README, await_redundancy
 from framework.patroni.cluster import await_that
 from framework.patroni.cuts import await_whole
-from framework.patroni.early_release import await_reason
+from framework.patroni.early_release import await_reason, removals
 from framework.patroni.host import PATRONI_CONFIG, SCOPE
 from framework.patroni.options import LIGHT, ROLES
 from framework.patroni.scenario import scenario
@@ -16,7 +16,6 @@ from framework.patroni.scenario import scenario
 from .test_rolling_upgrade import PreviousRelease
 
 HOOK = ">/dev/null 2>&1 runuser -u postgres -- env PG_WITNESS_REQUEST_SHUTDOWN=1 {} watch-shutdown"
-REMOVED = "deleted the member key of the standby"
 #: Without a wake, Patroni would take this long for a change of `sync`.
 SLOW_LOOP = {"ttl": 60, "loop_wait": 20, "retry_timeout": 10}
 
@@ -33,10 +32,6 @@ def start_time(s, node):
     return s.query(node, "SELECT pg_postmaster_start_time()")
 
 
-def removals(node):
-    return node.store.log.read_text().count(REMOVED)
-
-
 @scenario(**LIGHT, fast_failover=True, raft_leader=list(ROLES))
 def test_lost_standby_is_removed_before_its_replication_times_out(s):
     s.apply({"postgresql": {"parameters": {"wal_sender_timeout": "60s"}}})
@@ -45,14 +40,14 @@ def test_lost_standby_is_removed_before_its_replication_times_out(s):
     with faults.UNPLUGGED_BRIEFLY(s, standby):
         pass
     s.endure(5)
-    assert not removals(primary) and sync_standby(s) == standby.name
+    assert not removals(s, s.began) and sync_standby(s) == standby.name
     await_reason(s, "armed")
     with faults.POWER_CUT(s, standby):
         began = clock.now()
         await_that(lambda: s.application.first_after(began + 1), s.timing["ttl"] / 2, s.describe)
         s.seen["seconds"] = round(clock.now() - began, 1)
     await_whole(s)
-    assert removals(primary) == 1 and s.primary() is primary
+    assert len(removals(s, s.began)) == 1 and s.primary() is primary
 
 
 @scenario(**LIGHT, fast_failover=True)
@@ -62,7 +57,7 @@ def test_primary_that_is_cut_off_removes_no_standby(s):
     with faults.UNPLUGGED(s, primary):
         assert s.await_failover(primary, s.timing["ttl"] / 2) is standby
     await_whole(s)
-    assert not removals(primary)
+    assert not removals(s, s.began)
 
 
 @scenario(**LIGHT)

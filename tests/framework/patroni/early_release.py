@@ -81,6 +81,11 @@ def releases(s: Cluster, since: float) -> list[LogLine]:
     return _logged(s, "fast failover: .*the leader key", since)
 
 
+def removals(s: Cluster, since: float) -> list[LogLine]:
+    """Returns the log line of each early removal of a standby since then."""
+    return _logged(s, "fast failover: deleted the member key", since)
+
+
 def await_history(s: Cluster, host: Member, new: Node) -> dict[str, Any]:
     """Returns the entry of the host's history for the promotion of `new`."""
 

@@ -33,9 +33,9 @@ enum Fate {
 #[derive(Debug, Clone, Copy)]
 enum Absence {
     PowerCut,
-    /// Its messages of the old term arrive when it returns.
+    /// The server's messages of the old term arrive when it returns.
     Partition,
-    /// It also believes that its leader, or its own leadership, is current.
+    /// The server also believes that the Raft leader has not changed.
     Pause,
 }
 
