@@ -113,6 +113,7 @@ def test_generated_cluster_catches_up_without_a_restart_and_survives_a_downgrade
     assert_undisturbed(s, primary, began)
     assert postmasters(s) == before and all(map(s.has_commit_guard, s.nodes.values()))
     assert "max_wal_senders" not in dynamic(s)["postgresql"]["parameters"] and senders == "10"
+    assert "PG_WITNESS_REQUEST_SHUTDOWN=1" in dynamic(s)["postgresql"]["before_stop"]
     assert_sealed_without_an_alarm(s)
 
     Runbook(s, "upgrading.md", "Downgrading to 0.10.0").run()
