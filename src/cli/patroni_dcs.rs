@@ -22,7 +22,7 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 pub(super) enum Consistency {
     /// Every acknowledged write, which needs a quorum.
     Linearizable,
-    /// What the store has applied, as in Patroni's own cache.
+    /// The writes that this store has applied, as in Patroni's own cache.
     Local,
 }
 

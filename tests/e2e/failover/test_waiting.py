@@ -5,7 +5,6 @@ import json
 
 from framework import clock
 from framework.patroni import faults, services
-from framework.patroni.administration import README, await_redundancy
 from framework.patroni.cluster import await_that
 from framework.patroni.cuts import await_whole
 from framework.patroni.early_release import await_reason, removals
@@ -81,9 +80,9 @@ def test_wakes_disturb_no_change_of_the_configuration(s):
     await_whole(s)
 
 
-@scenario(**README)
+@scenario(**LIGHT)
 def test_hook_stops_only_the_holder_of_the_leader_key(s):
-    await_redundancy(s)
+    await_whole(s)
     primary, standby = s.primary(), s.standby()
     before = [start_time(s, it) for it in (primary, standby)]
     standby.host.shell(HOOK.format("pg-witness"))
@@ -92,10 +91,27 @@ def test_hook_stops_only_the_holder_of_the_leader_key(s):
     primary.host.shell(HOOK.format("previous"))
     s.endure(2)
     assert [start_time(s, it) for it in (primary, standby)] == before
+    primary.host.shell(HOOK.format("pg-witness"))
+    await_that(lambda: "received fast shutdown request" in primary.log.read_text(), 10, s.describe)
+    await_whole(s)
+
+
+@scenario(**LIGHT, fast_failover=True, stall_failover=True)
+def test_maintain_does_not_watch_an_idle_standby(s):
+    s.apply({"ttl": 30, "loop_wait": 10, "retry_timeout": 10})
+    await_reason(s, "armed")
+    primary, standby = s.primary(), s.standby()
+    writers = [s.application, s.proxied, primary.application, standby.application]
+    for writer in writers:
+        writer.stop()
     began = clock.now()
-    printed = services.run(s, primary, "pg-witness maintain")
-    s.seen["maintain"] = round(clock.now() - began, 1)
-    assert s.await_well() is standby, printed
+    services.run(s, primary, "pg-witness maintain")
+    promoted = s.observer.await_event("postgres", began, 1, subject=standby.name, role="primary")
+    s.seen["seconds"] = round(promoted["time"] - began, 1)
+    # The watch alone would take this long.
+    assert s.seen["seconds"] < 12 + 2 * 10
+    for writer in writers:
+        writer.start()
 
 
 @scenario(**LIGHT)
