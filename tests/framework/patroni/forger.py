@@ -22,20 +22,21 @@ store = KVStoreTTL(ready.set, None, None, partner_addrs=members, password=cluste
 store.startAutoTick()
 ready.wait(60)
 
-def write(key, value, sync=True):
+def write(key, value, sync=True, timeout=2):
     old = store.get(key) or {"created": time.time()}
     kept = {name: old[name] for name in ("created", "lease", "seal") if name in old}
     try:
         if value is None:
             store._delete(key, recursive=True, sync=True, timeout=2)
         else:
-            store._set(key, {**kept, "value": value, "updated": time.time()}, sync=sync, timeout=2)
+            store._set(key, {**kept, "value": value, "updated": time.time()}, sync=sync, timeout=timeout)
         return True
     except Exception as error:
         print(repr(error), flush=True)
 
+# On a busy host, a short timeout would repeat each batch while the earlier ones are still queued.
 while padding > 0:
-    padding -= 20 * all([write("/padding", "", sync=it == 19) for it in range(20)])
+    padding -= 20 * all([write("/padding", "", sync=it == 19, timeout=30) for it in range(20)])
 end = time.time() + 600
 while time.time() < end:
     for key, value in values.items():
@@ -84,7 +85,7 @@ def forging(s: Cluster, values: Mapping[str, Any], padding: int = 0) -> Iterator
     program = Program("the forger", lambda: argv, log, s.witness.machine, s.step)
     program.start()
     try:
-        await_that(lambda: all(f"wrote {it}\n" in log.read_text() for it in texts), 60, log.read_text)
+        await_that(lambda: all(f"wrote {it}\n" in log.read_text() for it in texts), 240, log.read_text)
         yield
     finally:
         program.kill()
