@@ -7,7 +7,7 @@ from framework.process import await_that
 
 from e2e.probe.postgres import majors
 
-from .site import documented, press_ctrl_c, runs
+from .site import documented, press_ctrl_c, runs, succeeds
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(2400)]
 
@@ -105,3 +105,28 @@ def test_upgrade_of_a_converted_server_fails_back_is_abandoned_is_reversed_and_s
     site.switch_over()
     site.assert_well()
     site.await_status("Last backup:")
+
+
+def test_stale_standby_is_not_promoted_after_a_power_cut_in_the_upgrade(site):
+    convert(site)
+    site.await_sync()
+    primary, standby = site.primary(), site.standby()
+    # The new version's Patroni waits, so that the power fails after the keys were deleted.
+    delay = "/run/systemd/system/patroni.service.d/delay.conf"
+    primary.write(delay, "[Service]\nExecStartPre=/bin/sleep 80\n")
+    primary.run("systemctl daemon-reload")
+    command = site.start_until(UPGRADE, lambda step: step[3].startswith("Stop the database"))
+    standby.run(f"runuser -u postgres -- {majors()[16]}/pg_ctl stop -D {DATA}")
+    site.writer.await_writes(3)
+    has_no_id = 'test -z "$(pg-witness dcs get --if-exists initialize)"'
+    await_that(lambda: succeeds(standby, has_no_id), 180, site.describe, every_s=1)
+    primary.cut_power()
+    press_ctrl_c(command)
+
+    standby.run("systemctl start patroni")
+    decision = "journalctl -u patroni --since -1min | grep -E 'not the healthiest node|promoted self'"
+    await_that(lambda: succeeds(standby, decision), 120, site.describe, every_s=1)
+    assert site.sql(standby, "SELECT pg_is_in_recovery()") == "t"
+    primary.power_on()
+    site.run("abandon")
+    site.assert_well()

@@ -54,6 +54,7 @@ step_return() {
         fi
         select_old
         forget_database
+        pg-witness dcs delete --force --if-exists sync
     fi
     start_patroni
     await 600 is_primary || refuse 'this server has not become the primary; see pg-witness status'

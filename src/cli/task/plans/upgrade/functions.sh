@@ -29,7 +29,8 @@ has_old_system_id() { [ "$(system_id)" = "$old_system_id" ]; }
 
 has_running_primary() { patronictl -c "$patroni" list | grep -q 'Leader.*running'; }
 
-forget_database() { for key in history status sync failsafe initialize; do pg-witness dcs delete --force --if-exists $key; done; }
+# The key sync remains, so that a standby that lacks commits is not promoted if someone starts its Patroni.
+forget_database() { for key in history status failsafe initialize; do pg-witness dcs delete --force --if-exists $key; done; }
 
 # Each start changes pg_control before it accepts a connection.
 has_new_started() {

@@ -70,7 +70,7 @@ replace_data() {
     # Version 19 needs twice the setting for the same number of locks.
     [ "$old_version" -ge 19 ] || [ "$new_version" -lt 19 ] ||
         patronictl -c "$patroni" edit-config --force -p max_locks_per_transaction=$((2 * old_locks))
-    # Without those keys, a standby that lacks commits could be promoted.
+    # That Patroni would record the old system ID again.
     is_alone || refuse 'Patroni has been started on the standby; stop it, and repeat the command'
     forget_database
 }
