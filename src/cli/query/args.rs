@@ -177,7 +177,7 @@ impl FormattedArgs {
 #[derive(Debug, Args)]
 pub(in crate::cli) struct StatusArgs {
     /// Also print every check, the predicted effect of each host or network failure, all advice, and resource usage.
-    #[arg(short, long, conflicts_with = "short")]
+    #[arg(short, long, conflicts_with = "short", overrides_with = "verbose")]
     verbose: bool,
     /// Print one line: the failover verdict and whether writes are accepted.
     #[arg(long)]

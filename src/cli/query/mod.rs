@@ -189,7 +189,7 @@ fn quoted_errors(view: View, look: &QueryArgs, place: &PagePlace) -> Option<Stri
         view == View::Status && look.format == Format::Text && look.detail != Detail::Short;
     (is_read && look.url.is_none() && errors::may_have_server()).then_some(())?;
     let status = request_path(place, "GET", "/status.json").ok()?;
-    report::local_fault_age(&String::from_utf8_lossy(&status.body)).map(errors::paragraph)
+    report::local_fault(&String::from_utf8_lossy(&status.body)).map(errors::paragraph)
 }
 
 fn says_yes(answer: &Response) -> bool {

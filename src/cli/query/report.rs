@@ -26,6 +26,8 @@ pub struct ClusterReport {
     pub damaged: Vec<String>,
     /// The servers whose last command in `maintain` has not succeeded.
     pub incomplete_updates: Vec<String>,
+    /// The server whose host holds the lock of `maintain`.
+    pub maintained: Option<String>,
     /// True if this host's member is the DCS of a Patroni.
     pub serves_patroni: bool,
     pub vote: VoteReport,
@@ -136,6 +138,7 @@ impl ClusterReport {
                 .objects("incomplete-updates")
                 .map(|it| text(&it, "server"))
                 .collect(),
+            maintained: cluster.get(&["maintenance", "server"]),
             serves_patroni: raft.object("etcd3").is_some(),
             vote: VoteReport {
                 votes: flag(&raft, "votes"),
@@ -153,9 +156,17 @@ impl ClusterReport {
     }
 }
 
-/// Returns the time since this host's server was last seen without a fault, if it has one. A fault that is
-/// older than the running pg-witness counts from its start.
-pub fn local_fault_age(status: &str) -> Option<Duration> {
+/// A fault of this host's server.
+#[derive(Debug, Clone, Copy)]
+pub struct LocalFault {
+    /// The time since the server was last seen without it. A fault that is older than the running pg-witness counts from its start.
+    pub age: Duration,
+    /// True if a server on another host is the primary, and accepts writes.
+    pub has_other_primary: bool,
+}
+
+/// Returns the fault of this host's server, if it has one.
+pub fn local_fault(status: &str) -> Option<LocalFault> {
     let clusters = ClusterReport::all_in(status)?;
     let mut local = clusters
         .iter()
@@ -171,7 +182,14 @@ pub fn local_fault_age(status: &str) -> Option<Duration> {
     };
     let (_, watcher) = status.split_once(r#""uptime-s":"#)?;
     let uptime_s = watcher.split([',', '}']).next()?.parse().ok();
-    age.or(uptime_s.map(Duration::from_secs))
+    let is_other_primary = |it: &ServerReport| it.state == ServerState::Primary && !it.is_local;
+    let mut writable = clusters
+        .iter()
+        .filter(|it| it.serves_patroni && it.no_writes.is_none());
+    Some(LocalFault {
+        age: age.or(uptime_s.map(Duration::from_secs))?,
+        has_other_primary: writable.any(|it| it.servers.iter().any(is_other_primary)),
+    })
 }
 
 fn servers(scope: &Object<'_>, raft: &Object<'_>) -> Vec<ServerReport> {

@@ -2,25 +2,33 @@
 //! names any work in progress. Only the command reads a log, with its caller's rights, and nothing depends on
 //! the result.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::mpsc;
+use std::sync::{LazyLock, mpsc};
 use std::thread;
 use std::time::Duration;
 
 use self::select::{LogSource, Since};
+use self::translation::Dictionary;
+use super::report::LocalFault;
 use crate::config::{DEFAULT_PATRONI_FILE, PatroniServer};
+use crate::host::paths::TASKS_DIRECTORY;
 use crate::reactor::{self, Instant};
 use crate::util::format::shown;
 
+mod catalogs;
 mod harmless;
 mod patroni;
 mod postgres;
+mod remedy;
 mod select;
+mod structured;
 #[cfg(test)]
 mod tests;
+mod translation;
 mod work;
 
 /// The time for reading all logs.
@@ -30,6 +38,12 @@ const READ_TIME: Duration = Duration::from_millis(1800);
 const JOURNAL_LINES: &str = "5000";
 const LOG_BYTES_MAX: u64 = 2 << 20;
 
+static DATA_DIRECTORY: LazyLock<Option<PathBuf>> =
+    LazyLock::new(|| PatroniServer::read(Path::new(DEFAULT_PATRONI_FILE))?.data_dir);
+static CATALOGS: LazyLock<Vec<Vec<u8>>> =
+    LazyLock::new(|| catalogs::read(DATA_DIRECTORY.as_deref()));
+static DICTIONARY: LazyLock<Dictionary<'_>> = LazyLock::new(|| Dictionary::new(&CATALOGS));
+
 /// Returns `true` if this host may have a server, so that a fault of it is worth looking up.
 pub(super) fn may_have_server() -> bool {
     Path::new(DEFAULT_PATRONI_FILE)
@@ -37,28 +51,37 @@ pub(super) fn may_have_server() -> bool {
         .is_some_and(Path::exists)
 }
 
-/// Returns the paragraph about a fault that began `age` ago.
-pub(super) fn paragraph(age: Duration) -> String {
+/// Returns the paragraph about a fault of this host's server.
+pub(super) fn paragraph(fault: LocalFault) -> String {
     let since = format!(
         "@{}",
         reactor::wall_clock()
             .duration_since(std::time::UNIX_EPOCH)
             .unwrap_or_default()
-            .saturating_sub(age)
+            .saturating_sub(fault.age)
             .as_secs()
     );
     let (sender, results) = mpsc::channel();
     // A read from a hung disk cannot be interrupted, so each has a thread that the process abandons.
-    for read in [from_journal, from_log_file] {
+    for source in [LogSource::Journal, LogSource::File] {
         let (sender, since) = (sender.clone(), since.clone());
-        thread::spawn(move || sender.send(read(&since)));
+        thread::spawn(move || search(source, &since, &sender));
     }
     drop(sender);
     let work = work::in_progress().map(|it| format!("\n{it} is in progress on this host.\n"));
     let work = work.unwrap_or_default();
-    let (began, mut lines) = (Instant::now(), Vec::new());
-    let mut places = vec![format!("journalctl -u patroni --since {since}")];
-    while let Ok((found, file)) = results.recv_timeout(READ_TIME.saturating_sub(began.elapsed())) {
+    let began = Instant::now();
+    let next = || {
+        results
+            .recv_timeout(READ_TIME.saturating_sub(began.elapsed()))
+            .ok()
+    };
+    let latest = BTreeMap::from_iter(std::iter::from_fn(next));
+    let (mut lines, mut places) = (
+        Vec::new(),
+        vec![format!("journalctl -u patroni --since {since}")],
+    );
+    for (found, file) in latest.into_values() {
         lines.extend(found);
         places.extend(file.map(|it| shown(&it.to_string_lossy())));
     }
@@ -68,43 +91,56 @@ pub(super) fn paragraph(age: Duration) -> String {
             "{work}\nNo error of Patroni or PostgreSQL on this host can be quoted. As root, look in\n{places}\n"
         );
     }
+    // During a major upgrade, the old standby must keep its directory.
+    let has_task = fs::read_dir(TASKS_DIRECTORY).is_ok_and(|mut it| it.next().is_some());
+    let directory = LazyLock::get(&DATA_DIRECTORY).and_then(Option::as_deref);
+    let directory = directory.filter(|_| fault.has_other_primary && work.is_empty() && !has_task);
+    let remedy = directory.and_then(|it| remedy::of_standby(&lines, it));
+    let remedy = remedy.unwrap_or_default();
     let lines = String::from_iter(lines.iter().map(|it| format!("  {it}\n")));
     format!(
-        "{work}\nThe latest errors of Patroni and PostgreSQL on this host:\n{lines}The whole log is in {places}\n"
+        "{work}\nThe latest errors of Patroni and PostgreSQL on this host:\n{lines}The whole log is in {places}\n{remedy}"
     )
 }
 
 /// The selected lines, and the file that they are from.
 type Found = (Vec<String>, Option<PathBuf>);
 
-fn from_journal(since: &str) -> Found {
+/// Sends the errors of a log, and then again with translations. A busy host may not read the catalogs in time.
+fn search(source: LogSource, since: &str, sender: &mpsc::Sender<(LogSource, Found)>) -> Option<()> {
+    let (log, file) = match source {
+        LogSource::Journal => (journal(since), None),
+        LogSource::File => log_file().map(|(log, file)| (log, Some(file)))?,
+    };
+    let since = local_time(since);
+    let send = |dictionary: &Dictionary<'_>| {
+        let found = select::errors(&log, source, &since, dictionary);
+        sender.send((source, (found, file.clone()))).ok()
+    };
+    send(&Dictionary::default())?;
+    send(&DICTIONARY)
+}
+
+fn journal(since: &str) -> String {
     let unit = ["-u", "patroni", "--since", since, "-n", JOURNAL_LINES];
     // Before systemd 254, `-n` with `--since` selects the oldest lines, unless the order is reversed.
     let newest_first = output(
         "journalctl",
         &[&unit[..], &["-r", "-o", "cat", "-q", "--no-pager"]].concat(),
     );
-    let text = Vec::from_iter(newest_first.lines().rev()).join("\n");
-    (
-        select::errors(&text, LogSource::Journal, &local_time(since)),
-        None,
-    )
+    Vec::from_iter(newest_first.lines().rev()).join("\n")
 }
 
-/// With `logging_collector`, PostgreSQL names its log file in `current_logfiles`.
-fn from_log_file(since: &str) -> Found {
-    let file = || {
-        let directory = PatroniServer::read(Path::new(DEFAULT_PATRONI_FILE))?.data_dir?;
-        let names = tail(&directory.join("current_logfiles"))?;
-        let name = names.lines().find_map(|it| it.strip_prefix("stderr "))?;
-        Some(directory.join(name))
-    };
-    let file = file();
-    let text = file.as_deref().and_then(tail).unwrap_or_default();
-    (
-        select::errors(&text, LogSource::File, &local_time(since)),
+/// With `logging_collector`, PostgreSQL names the format and the path of its log file in `current_logfiles`.
+fn log_file() -> Option<(String, PathBuf)> {
+    let directory = DATA_DIRECTORY.as_ref()?;
+    let names = tail(&directory.join("current_logfiles"))?;
+    let (destination, name) = names.lines().next()?.split_once(' ')?;
+    let file = directory.join(name);
+    Some((
+        structured::plain(destination, tail(&file).unwrap_or_default()),
         file,
-    )
+    ))
 }
 
 /// Returns the whole lines at the end of a file.

@@ -21,6 +21,10 @@ pub(super) fn errors(lines: &[&str]) -> Vec<(usize, String)> {
         } else if CHAINING.iter().any(|it| line.starts_with(it)) {
             found.pop_if(|(at, _)| at.saturating_add(2) >= number);
             None
+        } else if let Some(place) = line.strip_prefix("  in \"") {
+            // An error in a YAML file ends with its position.
+            found.push((number, harmless::part(&format!("in file \"{place}"))));
+            None
         } else if line.is_empty() || line.starts_with(' ') {
             None
         } else if std::mem::take(&mut is_in_traceback) && is_exception(line) || is_of_program(line)

@@ -22,7 +22,7 @@ const OPENING: [&str; 2] = ["database system is ready", "no action"];
 /// These messages directly follow the end of the startup process, or of the WAL receiver.
 const AFTER_EXIT: [&str; 2] = ["startup process (PID", "waiting for WAL"];
 
-/// The words that mark a message as one about the WAL or its replication.
+/// The words that mark a message as one about the WAL or its replication, as a WAL position does.
 const WAL_WORDS: [&str; 7] = [
     "WAL",
     "pg_wal",
@@ -34,7 +34,7 @@ const WAL_WORDS: [&str; 7] = [
 ];
 
 /// A server that works logs these too. The end of its WAL is a record with an invalid length.
-const ROUTINE: [&str; 14] = [
+const ROUTINE: [&str; 16] = [
     "the database system is ",
     "terminating connection ",
     "terminating walreceiver process ",
@@ -45,6 +45,8 @@ const ROUTINE: [&str; 14] = [
     "entering standby mode",
     "redo ",
     "consistent recovery state",
+    "completed backup recovery",
+    "recovery restart point",
     "invalid record length",
     "started streaming",
     "restarted WAL streaming",
@@ -61,18 +63,23 @@ struct Report<'a> {
     is_of_session: bool,
 }
 
-/// Returns the label of a line of PostgreSQL's, such as `FATAL` or `DETAIL`, and the text after it.
-pub(super) fn labeled(line: &str) -> Option<(&str, &str)> {
+/// Returns a line of PostgreSQL's up to the end of its label, and the text after that.
+pub(super) fn split(line: &str) -> Option<(&str, &str)> {
     let mut parts = line
         .match_indices(":  ")
         .filter_map(|(at, _)| line.split_at_checked(at));
-    let (prefix, text) = parts.find(|(it, _)| it.trim_end().ends_with(char::is_alphabetic))?;
-    let label = prefix.rsplit(|c: char| !c.is_alphabetic()).next()?;
+    let (start, text) = parts.find(|(it, _)| it.trim_end().ends_with(char::is_alphabetic))?;
     let text = text.get(3..)?;
     // With log_error_verbosity = verbose, an SQLSTATE comes first.
     let is_code = |it: &str| it.len() == 5 && it.contains(|c: char| c.is_ascii_digit());
     let coded = text.split_once(": ").filter(|(code, _)| is_code(code));
-    Some((label, coded.map_or(text, |(_, text)| text)))
+    Some((start, coded.map_or(text, |(_, text)| text)))
+}
+
+/// Returns the label of a line of PostgreSQL's, such as `FATAL` or `DETAIL`, and the text after it.
+pub(super) fn labeled(line: &str) -> Option<(&str, &str)> {
+    let (start, text) = split(line)?;
+    Some((start.rsplit(|c: char| !c.is_alphabetic()).next()?, text))
 }
 
 fn reports<'a>(lines: &[&'a str]) -> Vec<Report<'a>> {
@@ -117,7 +124,12 @@ impl Report<'_> {
 
     fn is_about_wal(&self) -> bool {
         let (_, text) = self.quotation();
-        WAL_WORDS.iter().any(|it| text.contains(it))
+        let is_hex = |it: &str| u32::from_str_radix(it, 16).is_ok();
+        let is_position = |it: &str| {
+            it.split_once('/')
+                .is_some_and(|(a, b)| is_hex(a) && is_hex(b))
+        };
+        WAL_WORDS.iter().any(|it| text.contains(it)) || text.split([' ', ':']).any(is_position)
     }
 }
 

@@ -3,6 +3,7 @@
 //! A log contains statements and configuration, and so secrets. `postgres` and `patroni` therefore select
 //! errors by their writer, whatever the message, and `harmless` cuts them.
 
+use super::translation::Dictionary;
 use super::{patroni, postgres};
 use crate::util::text::escaped;
 
@@ -15,7 +16,7 @@ const UNDATED_LINES_MAX: usize = 40;
 /// The journal splits a line after this many bytes.
 const JOURNAL_LINE_BYTES: usize = 48 << 10;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum LogSource {
     /// The journal has only the lines since the fault began.
     Journal,
@@ -46,8 +47,14 @@ impl Since {
 }
 
 /// Returns the last few distinct errors, escaped, the oldest first.
-pub(super) fn errors(log: &str, source: LogSource, since: &Since) -> Vec<String> {
-    let lines = first_lines(log);
+pub(super) fn errors(
+    log: &str,
+    source: LogSource,
+    since: &Since,
+    dictionary: &Dictionary<'_>,
+) -> Vec<String> {
+    let english = Vec::from_iter(first_lines(log).map(|it| dictionary.line(it)));
+    let lines = Vec::from_iter(english.iter().map(AsRef::as_ref));
     let mut errors = postgres::errors(&lines);
     if source == LogSource::Journal {
         errors.extend(patroni::errors(&lines));
@@ -80,13 +87,11 @@ pub(super) fn errors(log: &str, source: LogSource, since: &Since) -> Vec<String>
 }
 
 /// Omits the continuations of lines, which can have any text. PostgreSQL begins them with a tab.
-fn first_lines(log: &str) -> Vec<&str> {
+fn first_lines(log: &str) -> impl Iterator<Item = &str> {
     let with_previous = log.lines().zip(std::iter::once("").chain(log.lines()));
     let first = with_previous
         .filter(|(line, previous)| !line.starts_with('\t') && previous.len() < JOURNAL_LINE_BYTES);
-    first
-        .map(|(line, _)| output_of_program(line).unwrap_or(line))
-        .collect()
+    first.map(|(line, _)| output_of_program(line).unwrap_or(line))
 }
 
 /// Patroni logs the first line of a program's output after its own prefix.

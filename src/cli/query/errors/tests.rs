@@ -1,6 +1,11 @@
 //! The selection of errors. In these logs, `@` stands for PostgreSQL's prefix, and `#` for Patroni's.
 
+use std::path::Path;
+use std::sync::LazyLock;
+
 use super::select::{LINE_CHARS_MAX, LINES_MAX, LogSource, Since, errors};
+use super::translation::Dictionary;
+use super::{remedy, structured};
 
 /// The default, and those of Debian, pgBadger, Spilo, Amazon RDS, older RPMs and PostgreSQL 9.
 const PREFIXES: [&str; 7] = [
@@ -16,6 +21,55 @@ const PREFIXES: [&str; 7] = [
 const STARTING: &str = "# INFO: postmaster pid=7\n";
 const READY: &str = "@LOG:  database system is ready to accept read-only connections\n";
 
+/// An invented language, which has the peculiarities of the real ones.
+const TRANSLATIONS: [(&str, &str); 13] = [
+    ("LOG", "ΛΟΓ"),
+    ("FATAL", "ΦΑΤ ΑΛ"),
+    ("ERROR", "ΕΡΡ"),
+    ("STATEMENT:  ", "ΣΤΑΤ :  "),
+    ("error: ", "ερρ : "),
+    ("statement: %s", "στατεμεντ %s"),
+    (
+        "database system is ready to accept connections",
+        "ρεαδυ νοω",
+    ),
+    ("could not open file \"%s\": %m", "%m, « %s » νοτ οπεν"),
+    ("Permission denied", "νο περμισσιον"),
+    (
+        "%d bytes of WAL in %s\0%d bytes of WAL in %s",
+        "ονε ιν ωαλ %2$s %1$d\0μανυ ιν ωαλ %2$s %1$d",
+    ),
+    (
+        "invalid value for parameter \"%s\": \"%s\"",
+        "βαδ ωαλυε %s %s",
+    ),
+    (
+        "could not send replication command \"%s\": %s",
+        "νο κομμανδ %s: %s",
+    ),
+    ("all replication slots are in use", "νο φρεε σλοτ"),
+];
+
+/// Returns the translations in the MO format.
+fn catalog() -> Vec<u8> {
+    let count = TRANSLATIONS.len();
+    let (english, translated): (Vec<_>, Vec<_>) = TRANSLATIONS.into_iter().unzip();
+    let (mut numbers, mut strings) = (
+        vec![0x9504_12de, 0, count, 20, 20 + 8 * count],
+        String::new(),
+    );
+    for text in english.into_iter().chain(translated) {
+        numbers.extend([text.len(), 20 + 16 * count + strings.len()]);
+        strings.extend([text, "\0"]);
+    }
+    let numbers = numbers
+        .into_iter()
+        .flat_map(|it| u32::try_from(it).unwrap().to_le_bytes());
+    numbers.chain(strings.bytes()).collect()
+}
+
+static CATALOGS: LazyLock<[Vec<u8>; 1]> = LazyLock::new(|| [catalog()]);
+
 fn selected(source: LogSource, prefix: &str, log: &str) -> Vec<String> {
     let since = Since {
         local: "2027-01-04 21:00:00 CET".into(),
@@ -24,7 +78,7 @@ fn selected(source: LogSource, prefix: &str, log: &str) -> Vec<String> {
     let log = log
         .replace('@', prefix)
         .replace('#', "2027-01-04 21:00:09,120");
-    errors(&log, source, &since)
+    errors(&log, source, &since, &Dictionary::new(&*CATALOGS))
 }
 
 fn check(before: &str, cases: &[(&str, &str)]) {
@@ -88,6 +142,10 @@ fn beside_sessions_only_the_errors_of_replay_and_streaming_are_quoted() {
             ),
             (checksum, ""),
             (
+                &"@LOG:  invalid resource manager ID 77 at 0/3A\n".repeat(2),
+                "LOG: invalid resource manager ID 77 at 0/3A",
+            ),
+            (
                 &checksum.repeat(2),
                 "LOG: incorrect resource manager data checksum in record at 0/3",
             ),
@@ -120,6 +178,12 @@ fn errors_of_patroni_and_its_programs_are_quoted() {
                 "FATAL: no pg_xact",
             ),
             ("# INFO: pg_rewind exit code=0", ""),
+            (
+                &format!(
+                    "{traceback}yaml.ScannerError: while scanning\nfound SECRET\n  in \"/f\", line 3, column 1"
+                ),
+                "yaml.ScannerError: while scanning | in file \"/f\", line 3, column 1",
+            ),
             ("# ERROR: a\u{1b}[2J", "a\\u{1b}[2J"),
             (
                 &format!(
@@ -133,6 +197,118 @@ fn errors_of_patroni_and_its_programs_are_quoted() {
             ),
         ],
     );
+}
+
+#[test]
+fn cause_after_an_omitted_quotation_is_kept() {
+    check(
+        STARTING,
+        &[
+            (
+                "pg_basebackup: error: could not send replication command \"CREATE \"a\" SECRET\": ERROR:  all slots are in use",
+                "pg_basebackup: error: could not send replication command ...: ERROR:  all slots are in use",
+            ),
+            (
+                "@FATAL:  could not stat \"SECRET\": Input/output error",
+                "FATAL: could not stat ...: Input/output error",
+            ),
+            (
+                "@FATAL:  could not open file \"/dä\": Permission denied",
+                "FATAL: could not open file \"/d ...: Permission denied",
+            ),
+            (
+                "@FATAL:  role \"replicator\" is not permitted to log in",
+                "FATAL: role \"replicator\" is not permitted to log in",
+            ),
+            (
+                "# ERROR: socket: 'SECRET' is a directory, and not writable",
+                "socket: ... is a directory, and not writable",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn translated_errors_are_quoted_in_english() {
+    check(
+        STARTING,
+        &[
+            (
+                "@ΦΑΤ ΑΛ:  νο περμισσιον, « a » νοτ οπεν",
+                "FATAL: could not open file \"a\": Permission denied",
+            ),
+            ("@ΦΑΤ ΑΛ:  μανυ ιν ωαλ a 5", "FATAL: 5 bytes of WAL in a"),
+            ("@ΛΟΓ:  ρεαδυ νοω\n@ΦΑΤ ΑΛ:  of a session", ""),
+            (
+                "pg_basebackup: ερρ : νο κομμανδ SECRET: ΕΡΡ:  νο φρεε σλοτ",
+                "pg_basebackup: error: could not send replication command ...: ERROR:  all replication slots are in use",
+            ),
+        ],
+    );
+}
+
+#[test]
+fn damaged_catalog_translates_nothing_wrongly() {
+    let (whole, line) = (catalog(), "ΛΟΓ:  ρεαδυ νοω");
+    for at in 0..whole.len() {
+        let mut changed = whole.clone();
+        changed[at] = 0xff;
+        for damaged in [whole[..at].to_vec(), changed] {
+            let found = Dictionary::new(&[damaged]).line(line).into_owned();
+            assert!(
+                found.ends_with("νοω") || found.contains("connections"),
+                "{at}: {found}"
+            );
+        }
+    }
+}
+
+#[test]
+fn structured_logs_are_quoted_like_the_plain_one() {
+    let time = "2027-01-04 20:00:09.120 UTC";
+    let csv = |user: &str, severity: &str, message: &str| {
+        format!(
+            "{time},{user},,7,,677.7,1,,{time},,0,{severity},XX000,\"{message}\",,,,,,,,,,startup,,0\n"
+        )
+    };
+    let json = |user: &str, severity: &str, message: &str| {
+        let message = message.replace('\n', "\\n");
+        format!(
+            r#"{{"timestamp":"{time}","user":"{user}","pid":7,"error_severity":"{severity}","message":"{message}"}}"#
+        ) + "\n"
+    };
+    let formats: [(&str, &dyn Fn(&str, &str, &str) -> String); 2] =
+        [("csvlog", &csv), ("jsonlog", &json)];
+    for (destination, record) in formats {
+        let log = [
+            "FATAL:  WAL SECRET\",,,\n".into(),
+            record("app", "FATAL", "WAL SECRET"),
+            record("", "FATAL", "a, WAL\nPANIC:  SECRET"),
+        ];
+        let found = selected(
+            LogSource::File,
+            "",
+            &structured::plain(destination, log.concat()),
+        );
+        assert_eq!(found, ["FATAL: a, WAL"], "{destination}");
+    }
+}
+
+#[test]
+fn directory_of_another_system_is_moved_aside() {
+    let log = "# CRITICAL: system ID mismatch, node b belongs to a different cluster: 1 != 2";
+    let remedy = |log| {
+        remedy::of_standby(
+            &selected(LogSource::Journal, "", log),
+            Path::new("/my data/"),
+        )
+    };
+    assert!(
+        remedy(log)
+            .unwrap()
+            .contains("mv -T '/my data' '/my data.other-system' &&")
+    );
+    assert_eq!(remedy("# ERROR: Failed to rewind from a"), None);
 }
 
 #[test]
@@ -150,6 +326,13 @@ fn no_statement_row_or_secret_is_quoted() {
         "@LOG:  command \"echo SECRET\" failed",
         "@FATAL:  invalid connection string syntax: missing \"=\" after \"SECRET\"",
         "@FATAL:  valeur invalide « SECRET » WAL",
+        "@FATAL:  βαδ ωαλυε WAL SECRET",
+        "@ΛΟΓ:  στατεμεντ WAL SECRET",
+        "@ΦΑΤ ΑΛ:  WAL SECRET\n@ΣΤΑΤ :  SET exit_on_error = on",
+        "@FATAL:  WAL command \"echo \"a\": my SECRET\" failed",
+        "@FATAL:  WAL option \"a\": SECRET",
+        "@FATAL:  WAL value \" my SECRET\n\tcontinues\"",
+        "@LOG:  WAL statement: SELECT \"a\": my SECRET",
         "@FATAL:  WAL SECRET\n@STATEMENT:  SET exit_on_error = on",
         "@LOG:  WAL SECRET\n@CONTEXT:  PL/pgSQL function f() line 1 at RAISE",
         "@LOG:  statement: SELECT 'WAL', SECRET\n\t@FATAL:  WAL SECRET\n\tERROR: SECRET",
