@@ -40,6 +40,8 @@ const EFFECTS_OF_ABSENCE: [VerdictReason; 11] = [
     VerdictReason::NoCandidate,
 ];
 
+const WITNESS: &str = "the witness";
+
 const REPEAT: ActionKind = ActionKind([
     "maintain",
     "The last maintenance of this host has failed.",
@@ -96,6 +98,9 @@ pub struct Maintenance {
     pub since_ms: u64,
     /// True if the host may be absent, and the cluster has no other problem.
     pub excused: bool,
+    /// True if the host is the witness.
+    #[serde(skip)]
+    pub is_witness: bool,
 }
 
 /// A host whose last command in `pg-witness maintain` has not succeeded, or not yet.
@@ -170,6 +175,7 @@ impl MaintenanceFacts {
             server: lock.server.clone().or(server_on(raft, &lock.member)),
             since_ms: ms(duration),
             excused: false,
+            is_witness: is_witness(raft, &lock.member),
         };
         let existing = Vec::from_iter(scopes.iter().filter(|it| !it.scope.keys.abandoned));
         maintenance.excused = duration <= DURATION_MAX
@@ -187,7 +193,8 @@ impl MaintenanceFacts {
         self.runs.iter().filter_map(|run| {
             let why = quotation(run.failure.as_deref()?.trim_end_matches('.'));
             let server = run.server.clone().or(server_on(raft, &run.member));
-            let host = label(server.as_ref(), &run.member);
+            let subject = label(server.as_ref(), &run.member);
+            let host = if is_witness(raft, &run.member) { WITNESS } else { &subject };
             let mut text = format!("The maintenance of {host} has failed: {why}.");
             let mut remedy = Remedy::running(
                 &format!(
@@ -204,7 +211,7 @@ impl MaintenanceFacts {
                 );
             }
             let note = Note::new(Level::Alarm, text).about(Topic::MaintenanceFailed);
-            Some(note.concerning(&host).with_remedy(remedy))
+            Some(note.concerning(&subject).with_remedy(remedy))
         })
     }
 
@@ -226,7 +233,7 @@ impl Maintenance {
     /// Returns the note about this maintenance, which is an alarm once it is overdue.
     pub(super) fn note(&self) -> Note {
         let (host, time) = (self.host(), seconds(self.since_ms));
-        let text = format!("{host} has been under maintenance for {time}.");
+        let text = format!("The maintenance of {host} has lasted {time}.");
         if self.since_ms <= ms(DURATION_MAX) {
             return Note::new(Level::Advice, text).about(Topic::Maintenance);
         }
@@ -239,7 +246,7 @@ impl Maintenance {
             text + " No other host can be updated meanwhile.",
         );
         note.about(Topic::MaintenanceOverdue)
-            .concerning(&host)
+            .concerning(&label(self.server.as_ref(), &self.member))
             .with_remedy(Remedy::from(advice))
     }
 
@@ -253,7 +260,11 @@ impl Maintenance {
     }
 
     fn host(&self) -> String {
-        label(self.server.as_ref(), &self.member)
+        if self.is_witness {
+            WITNESS.into()
+        } else {
+            label(self.server.as_ref(), &self.member)
+        }
     }
 
     fn are_other_members_healthy(&self, raft: &Raft) -> bool {
@@ -295,6 +306,11 @@ fn is_current(raft: &Raft) -> bool {
 fn server_on(raft: &Raft, member: &str) -> Option<Name> {
     let mut members = raft.members.iter();
     members.find(|it| it.address == member)?.name.clone()
+}
+
+fn is_witness(raft: &Raft, member: &str) -> bool {
+    let mut members = raft.members.iter();
+    members.any(|it| it.address == member && it.is_witness())
 }
 
 fn label(server: Option<&Name>, member: &str) -> String {

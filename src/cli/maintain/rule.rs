@@ -144,7 +144,10 @@ fn step_of_server(
 /// Fails if the standby's packages may be half-installed, or its data is damaged.
 fn check_damage(cluster: &ClusterReport, standby: &ServerReport) -> Result<(), String> {
     let name = &standby.name;
-    if cluster.incomplete_updates.contains(name) {
+    let is_incomplete = cluster.incomplete_updates.contains(name);
+    if is_incomplete && cluster.maintained.as_ref() == Some(name) {
+        Err(format!("The update of {name} is still running."))
+    } else if is_incomplete {
         Err(format!(
             "The last update of {name} has not completed. Repeat it there first."
         ))

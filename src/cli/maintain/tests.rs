@@ -61,7 +61,11 @@ fn darken(cluster: &mut ClusterReport) {
 #[test]
 fn each_host_waits_only_for_its_own_obstacles() {
     // The outcomes for the primary, the standby and the witness.
-    let cases: [(Change, [&str; 3]); 13] = [
+    let cases: [(Change, [&str; 3]); 14] = [
+        (
+            |it| (it.incomplete_updates, it.maintained) = (vec!["pg2".into()], Some("pg2".into())),
+            ["update of pg2 is still running", "leave", "leave"],
+        ),
         (
             |it| it.damaged = vec!["pg2".into()],
             ["pg2 has the alarm checksum-failures", "leave", "leave"],

@@ -49,6 +49,13 @@ impl Files {
     /// Reads them, and refuses a configuration of Patroni that cannot be migrated.
     pub(super) fn read(order: &MigrateArgs, env: &Env) -> Result<Self, Failure> {
         let patroni = PatroniFile::read(&order.patroni)?;
+        if patroni.has_etcd3() && patroni.raft_address().is_none() {
+            return Err(Failure::Failed(format!(
+                "{} already has etcd3, and no section raft, so this command has nothing to move. To replace \
+                 etcd, see pg-witness help migrating",
+                order.patroni.display()
+            )));
+        }
         let raft = config::load(&ConfigSource::named(Some(order.patroni.clone())), env)?;
         let source = ConfigSource::named(Some(order.config.clone()));
         let own = order.config.exists().then(|| config::load(&source, env));

@@ -46,6 +46,14 @@ fn assert_says(said: &str, wanted: &str, case: &str) {
 }
 
 #[test]
+fn file_with_only_etcd3_has_nothing_to_move() {
+    for target in [PatroniStore::Etcd3, PatroniStore::Raft] {
+        let said = refusal(target, "etcd3: {host: localhost}", None);
+        assert_says(&said, "already has etcd3", "");
+    }
+}
+
+#[test]
 fn a_section_etcd3_must_name_the_store_of_this_server() {
     let open = Some("0.0.0.0:2379");
     for (section, listen, wanted) in [

@@ -96,7 +96,7 @@ impl PatroniFile {
     }
 
     /// Returns `raft.self_addr`.
-    pub(super) fn raft_address(&self) -> Option<&str> {
+    pub fn raft_address(&self) -> Option<&str> {
         let raft = self.sections.get(&YamlKey::text("raft"))?;
         raft.get("self_addr")?.as_str()
     }

@@ -52,6 +52,8 @@ pub fn new_copy(scope: &Scope, server: &Server, advice: &str) -> Option<Remedy> 
             "{name} may have commits that {source} has lost in its restart: first see pg-witness help \
              a-reverted-primary"
         )
+    } else if !scope.audit_findings(Topic::RoleExpired).is_empty() {
+        "a copy can fail while a role of the cluster cannot log in: first repair that role".into()
     } else if primary.has(Symptom::HasTablespace) && !server.is_running() {
         "not if it lacks a tablespace, whose volume you must mount instead: first see pg-witness help \
          a-missing-tablespace"

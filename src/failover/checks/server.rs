@@ -56,7 +56,9 @@ fn stopped(server: &Server) -> Diagnosis {
         return Diagnosis::new("is stopped, and its Patroni is running", advice);
     }
     let advice = format!(
-        "If Patroni on {name} has exited, start it. Otherwise wait, because it restarts PostgreSQL"
+        "If Patroni on {name} has exited, start it. Otherwise wait, because it restarts PostgreSQL. If \
+         this lasts, {}",
+        server.read_errors()
     );
     Diagnosis::new("is stopped", server.unless_maintained(advice))
 }

@@ -48,11 +48,10 @@ pub fn pending(scope: &Scope, standby: &Server) -> Option<Diagnosis> {
     }
     Some(Diagnosis::new(
         format!(
-            "is not yet confirmed as synchronous: commits on {primary} wait for it only after a busy \
-             checkpoint has ended{meanwhile}"
+            "is not yet confirmed as synchronous: commits on {primary} have not been seen to wait for it{meanwhile}"
         ),
         format!(
-            "Wait for the checkpoint on {primary} to end, and for {} to catch up; see pg-witness help sync-check",
+            "Wait for {} to catch up, and for any checkpoint on {primary} to end; see pg-witness help sync-check",
             standby.name
         ),
     ))
@@ -67,6 +66,10 @@ pub fn repair(error: &str) -> String {
         ("SQLSTATE 28000", "Let the check's role log in"),
         ("SQLSTATE 42501", "Grant the missing privilege"),
         ("SQLSTATE 53300", "Free four connections for the check"),
+        (
+            "shares no cipher suite",
+            "Let PostgreSQL use P-256 or P-384 in ssl_ecdh_curve and its key, and its default ssl_ciphers",
+        ),
     ]
     .into_iter()
     .find_map(|(words, step)| error.contains(words).then_some(step));
@@ -80,8 +83,8 @@ pub fn outage(scope: &Scope, primary: &Server) -> Option<Writes> {
         .sync_state()
         .filter(|it| *it == SyncState::StillWaits)?;
     let why = format!(
-        "Commits on {} wait for a checkpoint: until it ends or the standby returns, PostgreSQL ignores \
-         that the standby was removed.",
+        "Commits on {} still wait for the removed standby. PostgreSQL's checkpointer releases them, which \
+         a busy checkpoint delays.",
         primary.name
     );
     Some(Writes {

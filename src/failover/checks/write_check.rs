@@ -4,12 +4,12 @@ use crate::failover::protections::login_advice;
 use crate::failover::remedy::revive_postmaster;
 use crate::failover::writes::Basis;
 use crate::failover::{
-    Diagnosis, Level, Note, Raft, Remedy, Scope, ScopeAssessment, Server, Topic, Writes,
+    Diagnosis, Level, Note, Raft, Remedy, Scope, ScopeAssessment, Server, SyncState, Topic, Writes,
     WritesReason,
 };
 use crate::patroni::Name;
 use crate::probe::write_check::WriteState;
-use crate::util::format::quotation;
+use crate::util::format::{ms, quotation};
 
 /// Returns the server's error or wait event in parentheses, with a leading space, or nothing.
 fn detail(server: &Server) -> String {
@@ -98,6 +98,17 @@ pub fn outage(
     let (reason, why, remedy) = match state {
         WriteState::Commits | WriteState::Standby | WriteState::Untested => return None,
         WriteState::ConnectionsExhausted if primary.write_checks.commits() => return None,
+        WriteState::WaitsForStandby if has_no_standby_for_long(scope) => (
+            WritesReason::CommitsWait,
+            format!("Commits on {name} wait for a standby, although Patroni has removed it."),
+            Remedy::running(
+                &format!(
+                    "Reload Patroni on {name}, which does not repeat a failed write of postgresql.conf. If commits \
+                     still wait then, undo any ALTER SYSTEM of synchronous_standby_names. Run on a server"
+                ),
+                scope.patronictl().reload(&name.shown()),
+            ),
+        ),
         WriteState::WaitsForStandby => {
             let why = format!("Commits on {name} wait for a standby.");
             return Some(Writes {
@@ -164,6 +175,17 @@ pub fn outage(
         remedy: Some(remedy),
         ..Writes::no(reason, &why)
     })
+}
+
+/// Returns `true` if Patroni has had a `ttl` in which to empty `synchronous_standby_names`, and has not.
+fn has_no_standby_for_long(scope: &Scope) -> bool {
+    let ttl = scope.config.ttl();
+    let is_absent = |it: &Server| it.unreplicated_ms.unwrap_or(0).max(it.last_seen_ms) > ms(ttl);
+    let sync = scope.sync_in_force();
+    sync.is_some_and(|it| it.standbys.is_empty() && it.age > ttl)
+        && scope.replicas().all(is_absent)
+        && !scope.is_strict()
+        && scope.sync_state() != Some(SyncState::StillWaits)
 }
 
 /// Returns the note with the remedy for an outage, or about a check that cannot run.

@@ -237,7 +237,7 @@ fn superseded_primary(scope: &Scope, name: &Name) -> Verdict {
     );
     let advice = format!(
         "Stop PostgreSQL on {name}, make sure that PostgreSQL and Patroni run on {successor}, and \
-         then end the pause. To keep {name} instead, see pg-witness help warnings-in-the-status"
+         then end the pause. To keep {name} instead, see pg-witness help a-primary-on-an-old-timeline"
     );
     Verdict::no(VerdictReason::SecondPrimary, &Diagnosis::new(why, advice))
 }

@@ -385,20 +385,24 @@ fn paused_without_primary(scope: &Scope, standbys: Standbys<'_>, cause: &str) ->
         let why = format!("{PAUSED} The primary may be running without Patroni.");
         return Verdict::no(VerdictReason::Paused, &Diagnosis::new(why, start));
     }
-    let is_streaming = scope
+    let follower = scope
         .replicas()
-        .any(|it| *it.state() == State::Streaming && !it.stale);
-    let helps = !is_streaming && standbys.any(|it| it.is_promoted);
+        .find(|it| *it.state() == State::Streaming && !it.stale);
     let is_managed =
         former_primary(scope).is_some_and(has_returned) && scope.members.iter().all(|it| !it.stale);
-    let remedy = if is_managed && !is_streaming {
-        let advice = "Patroni starts no server during a pause. When the maintenance is over, run on a server";
-        Remedy::running(advice, scope.patronictl().resume())
-    } else if helps {
-        let advice = "If the primary is really down, run on a server";
-        Remedy::running(advice, scope.patronictl().resume())
-    } else {
-        start.into()
+    let resume = |advice: &str| Remedy::running(advice, scope.patronictl().resume());
+    let remedy = match follower.map(|it| &it.name) {
+        None if is_managed => resume(
+            "Patroni starts no server during a pause. When the maintenance is over, run on a server",
+        ),
+        _ if !standbys.any(|it| it.is_promoted) => start.into(),
+        // A standby notices the loss of the primary's host only after a timeout, but it may also be right.
+        Some(name) => format!(
+            "{name} still reports that it streams, so the primary may be running. {start}. Only if its host is \
+             powered off, end the pause now with patronictl resume"
+        )
+        .into(),
+        None => resume("If the primary is really down, run on a server"),
     };
     let why = format!("{cause}, and Patroni is paused: nobody takes over.");
     Verdict::no(VerdictReason::Paused, &Diagnosis::new(why, remedy))

@@ -67,6 +67,8 @@ impl RaftMember {
     pub fn host(&self) -> String {
         if self.this && self.name.is_none() {
             "this host".into()
+        } else if self.is_witness() {
+            format!("the witness at {}", self.address)
         } else {
             self.label()
         }

@@ -57,6 +57,11 @@ impl RaftMember {
         self.version().starts_with(PG_WITNESS)
     }
 
+    /// Returns `true` if it is a pg-witness without a server.
+    pub fn is_witness(&self) -> bool {
+        self.name.is_none() && self.is_pg_witness() && !self.version().ends_with(SERVES_ETCD3)
+    }
+
     /// Whether this member, which we hear, hears one that we do not.
     fn hears(&self, other: &Self) -> Seen {
         let Some(misses) = &self.misses else {

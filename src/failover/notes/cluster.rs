@@ -185,7 +185,7 @@ pub fn of_disks(raft: &Raft) -> impl Iterator<Item = Note> {
         };
         let text = format!("{}{effect}.", format::sentence_case(why.cause()));
         let note = Note::new(fault.level(), text).about(Topic::MemberDisk);
-        let note = note.concerning(&member.host());
+        let note = note.concerning(&member.label());
         Some(note.with_remedy(why.remedy().cloned()))
     })
 }

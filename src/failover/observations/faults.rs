@@ -74,7 +74,10 @@ impl ServerFaults {
             .zip(self.position)
             .is_some_and(|(old, new)| new > old);
         let is_copying = server.key.state == State::CreatingReplica;
-        let waits = source.is_some() && !server.stale && !streams && !has_advanced && !is_copying;
+        // A Patroni that exits at each start reports only now and then.
+        let reports = !server.stale || !server.gone && self.unstreamed.is_some();
+        let waits = source.is_some() && reports && !streams && !has_advanced && !is_copying;
+        let unstreamed = lasted(&mut self.unstreamed, waits, now);
         let is_stopped = !server.gone && server.key.state == State::Stopped;
         let probe = server.probe_within(u64::MAX).filter(|_| !server.stale);
         let is_api_failing = probe.is_some_and(|it| it.is_rest_api_down);
@@ -88,7 +91,7 @@ impl ServerFaults {
                 .well
                 .filter(|_| has_any)
                 .map(|it| ms(now.saturating_duration_since(it))),
-            unstreamed_ms: lasted(&mut self.unstreamed, waits, now).map(ms),
+            unstreamed_ms: unstreamed.filter(|_| !server.stale).map(ms),
             streamed_timeline: source
                 .filter(|_| streams)
                 .and(scope.timeline())

@@ -62,6 +62,16 @@ impl Patronictl<'_> {
         kind.action(&[&self.name(), server], self.for_server("restart", server))
     }
 
+    /// Lets Patroni write and reload the configuration of PostgreSQL on a server.
+    pub fn reload(self, server: &str) -> RemedyAction {
+        let kind = ActionKind([
+            "patronictl reload",
+            "PostgreSQL lacks a setting that Patroni has changed.",
+            "Any edit of the configuration files on that server takes effect.",
+        ]);
+        kind.action(&[&self.name(), server], self.for_server("reload", server))
+    }
+
     /// Promotes a standby that Patroni would not promote automatically.
     pub fn force_failover(self, candidate: &str) -> RemedyAction {
         let kind = ActionKind([

@@ -337,7 +337,7 @@ fn standby_is_not_in_sync_while_the_sync_check_is_pending() {
         assert_eq!(verdict.reason, reason);
         let sentence = &verdict.sentence;
         assert!(
-            sentence.contains("busy checkpoint") == (age_s != 9) && sentence.contains(words),
+            sentence.contains("seen to wait") == (age_s != 9) && sentence.contains(words),
             "{sentence}"
         );
     }

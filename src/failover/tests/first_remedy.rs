@@ -87,6 +87,23 @@ fn fault_of_the_primary_precedes_the_obstacles_to_a_failover() {
 }
 
 #[test]
+fn commits_that_wait_for_a_removed_standby_get_a_reload() {
+    for (absent_s, is_advised) in [(5, false), (60, true)] {
+        let mut case = Case::healthy();
+        case.set("sync", r#"{"leader": "a"}"#);
+        case.age("sync", 60, 0);
+        case.age("members/b", absent_s, 10);
+        case.write_check("a", OBSERVER, WriteState::WaitsForStandby);
+        let remedy = first_remedy(&case.judged());
+        assert_eq!(
+            remedy.starts_with("Reload Patroni on a"),
+            is_advised,
+            "{remedy}"
+        );
+    }
+}
+
+#[test]
 fn split_brain_precedes_an_outage() {
     assert_first_remedies(&[(
         |c| {

@@ -21,7 +21,7 @@ from framework.patroni.options import LIGHT, Addon
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster, page
 
-from . import damage
+from . import damage, mistakes
 from .test_maintain import await_file, until
 from .test_snapshots import CHECKPOINT_BYTES, WithoutMark, await_rewind, await_verdict, revert
 
@@ -216,6 +216,27 @@ def primarys_disk_full(s, operator, primary, standby):
     fill_disks(s, operator, primary)
 
 
+def standby_dies_beside_a_full_disk(s, operator, primary, standby):
+    """Patroni removes the standby from the `sync` key, and fails to write `postgresql.conf`."""
+    with faults.DISK_FULL(s, primary):
+        standby.crash()
+        await_that(lambda: "OSError: [Errno 28]" in primary.log.read_text(), 60, s.describe)
+        await_that(lambda: "Assigning synchronous standby status to []" in primary.log.read_text(), 60, s.describe)
+        s.endure(s.timing["loop_wait"])
+    operator.unaware.add(standby.name)
+    operator.by_hand = {f"^Start .* on {standby}": lambda _: (s.application.await_writes(3), standby.start())}
+
+
+def primary_dies_in_a_pause(s, operator, primary, standby):
+    s.patronictl("pause", "--wait")
+    primary.crash()
+    operator.unaware.add(primary.name)
+    operator.by_hand = {
+        "patronictl resume": lambda found: standby.host.shell(found[0]),
+        f"^Start .* on {primary}": lambda _: primary.start(),
+    }
+
+
 def invalid_pg_hba(s, operator, primary, standby):
     records = s.configure({"loop_wait": s.timing["loop_wait"]})["postgresql"]["pg_hba"]
     s.apply({"postgresql": {"pg_hba": [*records, INVALID_RECORD]}})
@@ -343,6 +364,7 @@ def primary_dies_during_maintenance(s, operator, primary, standby):
 
 DISKS = {"disks": "shared"}
 READ, READ_STANDBY = (f"^Run pg-witness status on {{{it}}}.*new copy" for it in ("primary", "standby"))
+ITS_ERRORS = "pg-witness status on {standby}, which quotes its errors"
 SITUATIONS = [
     Situation("a long rewind", long_rewind, READ, wrong="Start Patroni"),
     *(
@@ -397,6 +419,25 @@ SITUATIONS = [
     *(
         Situation(f"an unreadable file, with the prefix of {name}", damage.unreadable_file(prefix), READ_STANDBY, "^$")
         for name, prefix in damage.LOG_LINE_PREFIXES.items()
+    ),
+    *(
+        Situation(f"{destination} in {locale}", mistakes.foreign_log(locale, destination), READ_STANDBY, "^$")
+        for locale, destination in (("ru_RU", "csvlog"), ("fr_FR", "stderr"), ("ja_JP", "jsonlog"))
+    ),
+    Situation("the standby has another database", mistakes.another_database, ITS_ERRORS, wrong="^$", copies=1),
+    Situation("a tab in Patroni's file", mistakes.tab_in_patronis_file, ITS_ERRORS, wrong="reinit"),
+    Situation("the socket directory is closed", mistakes.missing_socket_directory, ITS_ERRORS, wrong="reinit"),
+    Situation("the replication role is locked", mistakes.locked_replication_role, "first repair that role"),
+    Situation("a library is missing", mistakes.missing_library, READ_STANDBY, wrong="Start Patroni"),
+    Situation("huge pages are missing", mistakes.missing_huge_pages, READ_STANDBY, wrong="Start Patroni"),
+    Situation("the checks lack the TLS group", mistakes.unsupported_curve, "ssl_ecdh_curve", "ALTER SYSTEM|checkpoint"),
+    Situation("the primary dies in a pause", primary_dies_in_a_pause, "powered off.*patronictl resume", "reinit"),
+    Situation(
+        "the standby dies beside a full disk",
+        standby_dies_beside_a_full_disk,
+        "^Reload Patroni on {primary}",
+        wrong="reinit",
+        options=DISKS,
     ),
     Situation("another program has the port", damage.occupied_port, READ_STANDBY, wrong="Start Patroni"),
     Situation("Python lacks a module", damage.missing_module, "^Start Patroni on {standby}", wrong="reinit"),

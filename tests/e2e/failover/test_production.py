@@ -64,7 +64,7 @@ def test_standby_that_rejoins_during_a_checkpoint_loses_no_commit(s):
         await_that(lambda: not s.query(old, "SHOW synchronous_standby_names"), 60, s.describe)
         s.application.await_writes(5)
         profile.begin_busy_checkpoint(old, seconds=checkpoint_s)
-    await_that(lambda: "busy checkpoint" in cluster(s).get("failover", {}).get("sentence", ""), 60, lambda: cluster(s))
+    await_that(lambda: "seen to wait" in cluster(s).get("failover", {}).get("sentence", ""), 60, lambda: cluster(s))
     assert profile.is_checkpointer_busy(old)
     s.await_well(180)
     early_release.await_reason(s, "armed")

@@ -235,7 +235,7 @@ def test_standby_is_refused_while_the_check_finds_no_free_connection(s):
         await_refusals(primary, 2)
         assert not recorded_standby(s)
         s.query(primary, "ALTER DATABASE postgres CONNECTION LIMIT -1")
-        await_status(s, "only after a busy checkpoint")
+        await_status(s, "have not been seen to wait")
     await_status(s, "(in sync) takes over")
 
 
@@ -244,7 +244,7 @@ def test_status_reports_commits_that_wait_for_a_checkpoint(s):
     primary, standby = s.primary(), s.standby()
     with faults.CHECKPOINTER_BUSY(s, primary):
         standby.crash()
-        await_status(s, "wait for a checkpoint")
+        await_status(s, "still wait for the removed standby")
         assert cluster(s)["writes"]["reason"] == "commits-wait-for-checkpoint"
         assert not s.application.first_after(clock.now() - 2)
     await_status(s, "Writes: Yes")

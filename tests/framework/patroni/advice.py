@@ -210,7 +210,8 @@ class Operator:
         assert remedy.command in map(str.strip, text.splitlines()), text
         place = re.search(r"[Rr]un (?:as root )?on (a server|\w+)$", remedy.advice)
         assert place, f"{remedy.advice!r} names no host"
-        node = self._cluster.nodes["pg1" if place[1] == "a server" else place[1]]
+        nodes = self._cluster.nodes
+        node = next(it for it in nodes.values() if it.store.running) if place[1] == "a server" else nodes[place[1]]
         self._cluster.step(f"operator on {node}: {remedy.command}")
         done = node.host.shell(remedy.command, check=False)
         assert done.returncode == 0, f"{remedy.command}: {done.stdout}{done.stderr}"

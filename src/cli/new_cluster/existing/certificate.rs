@@ -25,6 +25,16 @@ const DORMANT_SETTINGS: [&str; 4] = [
     "ssl_dh_params_file",
 ];
 
+/// OpenSSL's names of the groups in which pg-witness can exchange a key.
+const GROUPS: [&str; 6] = [
+    "prime256v1",
+    "secp256r1",
+    "p-256",
+    "secp384r1",
+    "p-384",
+    "x25519",
+];
+
 /// The settings that name the key pair.
 pub(super) const PAIR_SETTINGS: [&str; 2] = ["ssl_cert_file", "ssl_key_file"];
 
@@ -34,6 +44,7 @@ pub(super) fn choose(
     facts: &Facts,
     servers: &[NewHost; 2],
 ) -> Result<Option<OwnCertificate>, String> {
+    against_handshake(facts).map_or(Ok(()), Err)?;
     let file = facts.path("ssl_cert_file");
     let obstacle = match &facts.certificate {
         None => against_turning_on(facts).or_else(|| against_replacing(facts)),
@@ -89,6 +100,29 @@ fn issuer(
         };
         certificate.issuer.clone().unwrap_or_else(unknown)
     }
+}
+
+/// Returns the reason why the checks could not complete a TLS handshake with this server.
+fn against_handshake(facts: &Facts) -> Option<String> {
+    let is_excluding = |name: &&str| {
+        let groups = facts.setting(name).to_lowercase();
+        let mut each = groups.split(|c: char| !c.is_alphanumeric() && c != '-');
+        !groups.is_empty() && !each.any(|it| GROUPS.contains(&it))
+    };
+    let is_old = matches!(
+        facts.setting("ssl_max_protocol_version"),
+        "TLSv1" | "TLSv1.1"
+    );
+    let (name, value) = match ["ssl_ecdh_curve", "ssl_groups"]
+        .into_iter()
+        .find(is_excluding)
+    {
+        Some(name) => (name, "secp384r1"),
+        None => is_old.then_some(("ssl_max_protocol_version", "TLSv1.3"))?,
+    };
+    Some(format!(
+        "the checks could not connect to PostgreSQL with its {name}; set that to {value}, and reload PostgreSQL"
+    ))
 }
 
 /// Returns the reason why `ssl = on` would admit other clients than now, or would not work.

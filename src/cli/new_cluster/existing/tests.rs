@@ -180,6 +180,9 @@ fn server_that_patroni_cannot_take_over_is_refused_with_the_remedy() {
             "change hostnossl to host",
         ),
         ("setting|ssl_ca_file|root.crt", "activate ssl_ca_file"),
+        ("setting|ssl_ecdh_curve|secp521r1", "to secp384r1"),
+        ("setting|ssl_groups|X448:P-521", "its ssl_groups"),
+        ("setting|ssl_max_protocol_version|TLSv1.1", "to TLSv1.3"),
         ("file|/data/postgresql.auto.conf|ssl", "RESET ssl"),
         (
             "file|/data/postgresql.auto.conf|ssl_key_file",
