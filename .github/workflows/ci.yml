@@ -30,18 +30,47 @@ jobs:
           persist-credentials: false
       - run: .github/scripts/prepare
       - run: .ci/run
-      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+      - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         if: failure()
         with:
           name: test-results
           path: target/test-results/*-rust
           retention-days: 14
 
-  programs:
+  binary:
+    strategy:
+      # One target's failure must not withhold the other binaries.
+      fail-fast: false
+      matrix:
+        target: [x86_64, aarch64, armv7, armv6]
     runs-on: ubuntu-24.04
     container:
       image: buildpack-deps:bookworm-scm
       options: --privileged --cgroupns host --volume /tmp --init
+    timeout-minutes: 60
+    env:
+      TARGET: ${{ matrix.target }}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: .github/scripts/prepare
+      - run: image/build "$TARGET" --to dist
+      - run: sha256sum -- * >SHA256SUMS
+        working-directory: dist
+      # The binary votes in a Raft group; one for ARM runs in qemu.
+      - run: tests/run --images -- --published -k "test_programs and votes_in_a_cluster and $TARGET"
+      - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
+        with:
+          name: binary-${{ matrix.target }}
+          path: dist
+          if-no-files-found: error
+          retention-days: 30
+
+  programs:
+    needs: binary
+    runs-on: ubuntu-24.04
+    container: buildpack-deps:bookworm-scm
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
@@ -54,9 +83,7 @@ jobs:
       - run: cp image/compose.yml image/compose-new-cluster.yml image/pg-witness.container image/systemd/pg-witness.service dist
       - run: sha256sum -- * >SHA256SUMS
         working-directory: dist
-      # Each binary votes in a Raft group; those for ARM run in qemu.
-      - run: tests/run --images -- -k 'test_programs and votes_in_a_cluster'
-      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+      - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with:
           name: programs
           path: dist
@@ -82,7 +109,7 @@ jobs:
       - run: tests/run --images -- -k 'finds_its_disk and lts'
         env:
           PG_WITNESS_CARDS: /tmp/cards
-      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+      - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with:
           name: raspberry-pi
           path: dist
@@ -109,7 +136,7 @@ jobs:
           persist-credentials: false
       - run: .github/scripts/prepare
       - run: .github/scripts/book
-      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+      - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with:
           name: manual
           path: target/manual

@@ -9,7 +9,7 @@ import pytest
 import yaml
 from framework.paths import ROOT
 from kit import cpio, publish, sign, system
-from kit.common import Fault, version
+from kit.common import TARGETS, Fault, version
 from kit.release import FOR_BOARDS, entry
 
 pytestmark = pytest.mark.smoke
@@ -52,7 +52,7 @@ def test_scripts_and_secrets_of_the_workflows_exist():
     assert re.search(r"^deny_version=[\d.]+$", (ROOT / ".ci/lint-rust").read_text(), re.MULTILINE)
 
 
-@pytest.mark.parametrize("name", ["programs", "raspberry-pi"])
+@pytest.mark.parametrize("name", ["binary", "programs", "raspberry-pi"])
 def test_artifact_has_the_checksums_that_the_manual_verifies(name, tmp_path):
     *steps, upload = JOBS[f"ci.yml:{name}"]["steps"]
     directory = upload["with"]["path"]
@@ -64,6 +64,10 @@ def test_artifact_has_the_checksums_that_the_manual_verifies(name, tmp_path):
     subprocess.run(["sh", "-ec", last_change["run"]], cwd=tmp_path, check=True)
     (check,) = re.findall(r"(?m)^    (sha256sum .*)", (ROOT / "src/manual/installing.md").read_text())
     assert subprocess.check_output(check.split(), cwd=tmp_path, text=True) == "file: OK\n"
+
+
+def test_each_target_has_a_job_that_another_failure_does_not_cancel():
+    assert JOBS["ci.yml:binary"]["strategy"] == {"fail-fast": False, "matrix": {"target": list(TARGETS)}}
 
 
 def test_notes_need_the_tag_and_the_section_of_this_version():
