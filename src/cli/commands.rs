@@ -53,8 +53,7 @@ pub(super) enum Command {
     #[command(after_help = paragraphs(&[
         "    pg-witness cluster install orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9\n    \
          pg-witness cluster upgrade 18 --server 10.0.1.1",
-        "Each task shows its plan, asks once, checks the hosts, and then performs its steps. After an interruption, the \
-         same command continues it. The exit status is 3 if the task has stopped for something that you must do. See \
+        "After an interruption, the same command continues a task. The exit status is 3 if the task has stopped for something that you must do. See \
          pg-witness help tasks.",
     ]))]
     Cluster(ClusterArgs),
@@ -69,9 +68,7 @@ pub(super) enum Command {
     NewCluster(NewClusterArgs),
     /// Report whether a failover would work now.
     #[command(after_help = paragraphs(&[
-        "The output also shows whether the database accepts writes, the servers, the checks that did not pass, and \
-         the Raft members. With several clusters, each gets one line; --verbose prints all in full, and --short only \
-         the worst.",
+        "With several clusters, each gets one line; --verbose prints all in full, and --short only the worst.",
         "While writes are down, the first line begins with that. The exit status follows only the verdict, and can \
          therefore be 0. With --wait, it is 0 only if every cluster also accepts writes.",
         ASKS,
@@ -190,10 +187,8 @@ pub(super) enum Command {
     HaproxyConfig(HaproxyArgs),
     /// Change the key pair with which the servers verify each other.
     #[command(after_help = paragraphs(&[
-        "Run the commands as root on a server. Create the pair once, copy it to the other members, and run install on \
-         each in turn until it reports that the member has finished. The command restarts neither Patroni nor PostgreSQL, \
-         and can be run again after an interruption.",
-        "See pg-witness help changing-the-clusters-key.",
+        "Run the commands as root on a server. They restart neither Patroni nor PostgreSQL, and can be run again after an \
+         interruption. See pg-witness help changing-the-clusters-key.",
     ]))]
     ClusterKey(KeyArgs),
     /// Keep the witness from forging Patroni's configuration and member keys.
@@ -212,16 +207,11 @@ pub(super) enum Command {
          FILE, and archives outdated Raft state. A new etcd3 port gets a password. With --back --write, the command \
          removes the etcd3 section, or comments it out if you wrote it. If other accounts could read a password in \
          FILE, it gets Patroni's account as its owner, and mode 600.",
-        "The command fails before the first step if FILE names another DCS or other etcd servers, or if --write would \
-         fail.",
-        "The output also recommends failsafe_mode and python3-etcd if they are missing.",
     ]))]
     Migrate(MigrateArgs),
     /// Change or repair an appliance over the network.
     #[command(after_help = paragraphs(&[
-        "The commands need the operator's key, but no quorum.",
-        "configure reboots the appliance, and confirms the new configuration when the appliance answers again. \
-         Without that confirmation, the appliance restores the previous one. See pg-witness help appliance-updates.",
+        "The commands need the operator's key, but no quorum. See pg-witness help appliance-updates.",
     ]))]
     Appliance(ApplianceArgs),
     /// Send a signed update to an appliance.
@@ -235,9 +225,7 @@ pub(super) enum Command {
     /// Rebuild an etcd3 Raft group that has lost its quorum.
     #[command(after_help = paragraphs(&[
         "Run the command on the server that is to be the primary, first without --accept-loss: it then shows whether \
-         that is the right server, and what may be lost. Stop pg-witness there before you confirm. The new group \
-         keeps Patroni's dynamic configuration and history from the newest state that the command reaches, and has \
-         this host as its only member until the others join.",
+         that is the right server, and what may be lost. Stop pg-witness there before you confirm.",
         "The command fails while it reaches a quorum or another primary. Without --primary, it also fails if another \
          server is known to be ahead. See pg-witness help loss-of-quorum.",
     ]))]
@@ -301,18 +289,14 @@ pub(super) enum Command {
     Alive(AliveArgs),
     /// Write the primary's dirty buffers before Patroni stops.
     #[command(after_help = paragraphs(&[
-        "Patroni's unit runs this command as ExecStop, so that the shutdown checkpoint does not prolong the outage.",
-        "The command does nothing unless Patroni responds, holds the leader key, and is not paused. It runs psql as \
-         Patroni's superuser over the Unix socket, and fails after 60 s. See pg-witness help \
-         the-checkpoint-before-a-stop.",
+        "Patroni's unit runs this command as ExecStop. It does nothing unless Patroni responds, holds the leader key, and \
+         is not paused. See pg-witness help the-checkpoint-before-a-stop.",
     ]))]
     Checkpoint(PatroniFile),
     /// End a shutdown's wait for a lost standby or an idle consumer.
     #[command(after_help = paragraphs(&[
-        "Patroni runs this command as before_stop, so that an old primary can rejoin after a network partition.",
-        "The command stops no server that is not already shutting down, unless PG_WITNESS_REQUEST_SHUTDOWN is 1. It then \
-         requests the fast shutdown of a server that holds the leader key, and waits up to 0.9 s for it. See pg-witness help \
-         if-postgresql-does-not-finish-its-shutdown and consumers-during-a-switchover.",
+        "Patroni runs this command as before_stop. It stops no server that is not already shutting down, unless \
+         PG_WITNESS_REQUEST_SHUTDOWN is 1. See pg-witness help if-postgresql-does-not-finish-its-shutdown.",
     ]))]
     WatchShutdown {
         #[command(flatten)]
@@ -363,17 +347,14 @@ pub(super) enum Command {
     ArchiveWal(ArchiveWalArgs),
     /// End the queries that delay a promotion.
     #[command(after_help = paragraphs(&[
-        "Patroni's pre_promote starts this command in the background.",
-        "While WAL replay waits for a reader, the command ends every session that is in a transaction. It exits when \
-         the server is not in recovery, when Patroni is not promoting it, or after ten minutes. See pg-witness help \
+        "Patroni's pre_promote starts this command in the background, for at most ten minutes. See pg-witness help \
          readers-during-a-promotion.",
     ]))]
     EndReaders(PatroniFile),
     /// Install the script that checks each start of PostgreSQL.
     #[command(after_help = paragraphs(&[
-        "The command writes /etc/patroni/postgres, as the step wrappers of prepare does.",
-        "If PostgreSQL is running, the command first runs the checks, and exempts each address and tablespace that \
-         would prevent a start. See pg-witness help the-wrapper-of-postgres.",
+        "The command writes /etc/patroni/postgres, as the step wrappers of prepare does. See pg-witness help \
+         the-wrapper-of-postgres.",
     ]))]
     WrapPostgres(PatroniFile),
     /// Check whether this server is held after a forced failover.

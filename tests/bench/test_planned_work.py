@@ -90,8 +90,9 @@ def d(engine, today, tmp_path_factory) -> Iterator[Deployment]:  # noqa: F811
 
 
 def published_worst_s(name: str) -> dict[str, float]:
-    """Returns each client's worst run in the manual's row with this name, if there is one, up to its ceiling."""
-    row = re.search(rf"^\| {name} \|.*", (ROOT / "src/manual/limits.md").read_text(), re.MULTILINE)
+    """Returns each client's worst run in the published row with this name, if there is one, up to its ceiling."""
+    table = (ROOT / "tests/bench/RESULTS.md").read_text().partition("| planned work |")[2].partition("\n\n")[0]
+    row = re.search(rf"^\| {name} \|.*", table, re.MULTILINE)
     if not row:
         return {}
     published = map(float, re.findall(r"/ ([\d.]+)", row[0]))

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::topic::{Topic, topics};
 
-/// The page whose table has a row for each value of `reason`.
+/// The page that lists the values of each field named `reason`, in a section with that field's name.
 const REASONS: &str = "reasons";
 
 /// The result of a search.
@@ -47,13 +47,14 @@ fn count(text: &str, query: &str) -> usize {
     query.split_whitespace().map(occurrences).min().unwrap_or(0)
 }
 
-/// Returns the reason, the field and the meaning in each row of the table of reasons.
+/// Returns each reason with its field and its meaning.
 fn reason_rows() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
-    let page = topics().filter(|it| it.page.name == REASONS);
-    page.flat_map(|it| it.own_text.lines()).filter_map(|row| {
-        let (reason, rest) = row.strip_prefix("| `")?.split_once("` | ")?;
-        let (field, meaning) = rest.strip_suffix(" |")?.split_once(" | ")?;
-        Some((reason, field, meaning))
+    let fields = topics().filter(|it| it.page.name == REASONS && !it.is_page());
+    fields.flat_map(|field| {
+        field.own_text.lines().filter_map(|row| {
+            let (reason, meaning) = row.strip_prefix("* `")?.split_once("`: ")?;
+            Some((reason, field.heading.as_str(), meaning))
+        })
     })
 }
 

@@ -98,7 +98,7 @@ fn word_opens_its_section_or_lists_the_matches() {
         ("restart", "## Restarting PostgreSQL\n"),
         ("pause", "## Pausing the failover\n"),
         ("shutdown", "## Shutting the cluster down\n"),
-        ("archiving-stalled", "    `notes`  "),
+        ("archiving-stalled", "    notes  "),
     ] {
         assert!(output(line).contains(expected), "{line}: {}", output(line));
     }

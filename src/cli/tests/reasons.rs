@@ -1,4 +1,4 @@
-//! Generates the table in `src/manual/reasons.md` from the doc comments of the reasons. After changing
+//! Generates the lists in `src/manual/reasons.md` from the doc comments of the reasons. After changing
 //! one, run `UPDATE_MANUAL=1 cargo test --lib manual`.
 
 use std::collections::BTreeSet;
@@ -8,9 +8,9 @@ use crate::cli::manual::search;
 use crate::failover::arming::ArmingState;
 use crate::failover::{Concern, Reason, Topic, VerdictReason, WritesReason};
 
-const HEAD: &str = "| reason | field | meaning |\n|---|---|---|\n";
+const FIRST_HEADING: &str = "## failover\n";
 
-/// The objects of the JSON Schema whose `reason` the table covers.
+/// The objects of the JSON Schema whose `reason` the lists cover.
 const OBJECTS: [&str; 6] = [
     "fast-failover",
     "note",
@@ -51,17 +51,21 @@ fn rows() -> Vec<(&'static str, &'static str, String)> {
 
 #[test]
 fn the_manual_has_every_reason() {
-    let mut table = HEAD.to_owned();
+    let mut lists = String::new();
     for (reason, field, meaning) in rows() {
-        let is_sentence = meaning.ends_with('.') && !meaning.contains(['[', '|']);
+        let is_sentence = meaning.ends_with('.') && !meaning.contains('[');
         assert!(is_sentence, "{reason}: write a sentence for operators");
-        table += &format!("| `{reason}` | `{field}` | {meaning} |\n");
+        let heading = format!("\n## {field}\n\n");
+        if !lists.contains(&heading) {
+            lists += &heading;
+        }
+        lists += &format!("* `{reason}`: {meaning}\n");
     }
-    check_generated("reasons", HEAD, &table);
+    check_generated("reasons", FIRST_HEADING, lists.trim_start());
 }
 
 #[test]
-fn every_field_named_reason_is_in_the_table() {
+fn every_field_named_reason_is_listed() {
     let schema = include_str!("../../../image/monitoring/status.schema.json");
     let count = schema.matches("\"reason\": {").count();
     let schema: serde_json::Value = serde_json::from_str(schema).unwrap();

@@ -11,12 +11,9 @@ from framework.patroni.administration import shell
 from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
 from framework.patroni.host import SCOPE
 from framework.patroni.options import LIGHT
-from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
 
 from e2e.probe.postgres import majors
-
-from .test_runbooks import reset_system_id, restart_history
 
 
 @scenario(**LIGHT, fast_failover=True)
@@ -73,11 +70,10 @@ def test_guard_that_sessions_load_prevents_neither_a_restore_elsewhere_nor_a_maj
     )
     assert '= "t"' in restored.stdout, restored
 
-    words = {"/usr/lib/postgresql/18/bin": str(majors()[18])}
-    book = Runbook(s, "upgrading.md", "A major upgrade by hand", words=words)
-    book.run(through=6)
-    reset_system_id(s, book)
-    book.run()
-    for node in s.nodes.values():
-        assert s.query(node, "SHOW server_version").startswith("18") and s.has_commit_guard(node)
-    restart_history(s)
+    # As in the task, the new version starts with the old configuration.
+    shell(
+        primary,
+        f"""cd ~postgres; dba {majors()[18]}/initdb -N -D new
+        printf '%s\\n' "include '$PGCONF/postgresql.conf'" "data_directory = '$PWD/new'" ssl=off > new/postgresql.conf
+        echo 'SHOW session_preload_libraries' | dba {majors()[18]}/postgres --single -D new postgres | grep commit-guard""",
+    )

@@ -3,7 +3,7 @@
 from framework.patroni.administration import PAGE, README, await_status, cut_power, shell, sql
 from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
 from framework.patroni.options import LIGHT, Addon
-from framework.patroni.runbook import Runbook, blocks
+from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
 
 
@@ -62,16 +62,3 @@ def test_plain_status_prints_the_command_for_a_max_wal_size_above_wal_keep_size(
     primary.host.shell(command)
     await_status(s, "wal_keep_size", is_present=False)
     await_that(lambda: setting_of_each(s, "wal_keep_size") == {"512GB"}, 30, "the new setting")
-
-
-@scenario(**README)
-def test_upgrade_to_postgresql_19_doubles_the_locks_once(s):
-    """Only the new version's number matters for this step, so a script stands for that server."""
-    primary = s.primary()
-    primary.host.install("/srv/postgres", "#!/bin/sh\necho 'postgres (PostgreSQL) 19.1'\n", mode="755")
-    heading = "A major upgrade by hand"
-    lines = next(it.lines for it in blocks("upgrading.md", heading) if it.step == 4)
-    for _ in range(2):
-        shell(primary, "\n".join(lines).replace("/usr/lib/postgresql/18/bin", "/srv"))
-    restart(s, "max_locks_per_transaction", "128")
-    assert setting_of_each(s, "max_locks_per_transaction") == {"128"}

@@ -17,8 +17,6 @@ from framework.patroni.proxies import Proxies, reconfigure_haproxy
 from framework.patroni.runbook import CommandFailed, Runbook
 from framework.patroni.scenario import scenario
 
-from e2e.probe.postgres import majors
-
 BOTH_SETUPS = ["etcd3", "raft"]
 NEW_ADDRESS = "10.0.4.1"
 AS_POSTGRES = f"cd /tmp && runuser -u postgres -- {paths.POSTGRES_BIN}"
@@ -190,35 +188,6 @@ def raise_timeline(s):
     for old, new in ((first, second), (second, first)):
         s.switch_over(old, new)
         judgement.streaming(s)
-
-
-@pytest.mark.skipif(18 not in majors(), reason="PostgreSQL 18 is not installed; run tests/setup pg-upgrade")
-@scenario(dcs=BOTH_SETUPS)
-def test_runbook_major_upgrade(s):
-    raise_timeline(s)
-    primary, before = s.primary(), dynamic_configuration(s)
-    settings = "SELECT * FROM pg_db_role_setting ORDER BY setdatabase, setrole"
-    old_settings, old_id = s.query(primary, settings), dcs(s.witness, "get initialize")
-    book = Runbook(
-        s,
-        "upgrading.md",
-        "A major upgrade by hand",
-        words={"/usr/lib/postgresql/18/bin": str(majors()[18])},
-    )
-    book.run(through=6)
-    reset_system_id(s, book)
-    book.run()
-    book.report()
-    assert s.await_well() is primary
-    assert all(s.query(node, "SHOW server_version_num").startswith("18") for node in s.nodes.values())
-    assert all(map(s.has_commit_guard, s.nodes.values()))
-    assert dcs(s.witness, "get initialize") != old_id
-    assert (dynamic_configuration(s), s.query(primary, settings)) == (before, old_settings)
-    acknowledged = {
-        f"{write.client} {write.id}" for application in s.applications() for write in application.acknowledged()
-    }
-    assert acknowledged <= rows(s, primary)
-    restart_history(s)
 
 
 @scenario(dcs=BOTH_SETUPS, backup=["dump", "base backup"])

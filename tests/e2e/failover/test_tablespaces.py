@@ -90,7 +90,7 @@ def test_lost_tablespace_is_copied_or_given_up(s: Cluster) -> None:
     primary, standby = s.primary(), s.standby()
     restart_after(standby, "rm -r /srv/fast/stereo")
     await_refusal(standby)
-    Runbook(s, "manual-setup.md", "A missing tablespace", {"pg1": primary, "pg2": standby}).run()
+    Runbook(s, "recovery.md", "A missing tablespace", {"pg1": primary, "pg2": standby}).run()
     await_redundancy(s)
     assert sql(standby, COUNT) == "5000"
 
@@ -104,6 +104,6 @@ def test_lost_tablespace_is_copied_or_given_up(s: Cluster) -> None:
         await_refusal(node)
         assert f"tablespace {number} in /srv/fast/stereo" in status(node)
     for node in (primary, standby):
-        Runbook(s, "manual-setup.md", "Starting without a tablespace", {"HOST": node}, {"16385": number}).run()
+        Runbook(s, "recovery.md", "Starting without a tablespace", {"HOST": node}, {"16385": number}).run()
     sql(s.await_well(), "DROP TABLE history", "DROP TABLESPACE fast")
     await_redundancy(s)

@@ -1,6 +1,7 @@
 """Executes a runbook of the manual on the hosts of the reference cluster.
 
-A runbook is a section with numbered steps. The paragraph before each block of commands decides how it runs:
+A runbook is a section with numbered steps, or else the first block of commands in a section. The paragraph
+before each block decides how it runs:
 
 * "on `pg1`" or "on `SURVIVOR` and `WITNESS`" names the hosts, in order. Without that, the previous hosts apply.
 * "Repeat this", "repeat these" or "repeat the command" marks a block that is repeated until it succeeds.
@@ -44,20 +45,28 @@ class CommandFailed(AssertionError):
     """A command of the manual has exited with an error."""
 
 
+def _steps(section: str) -> list[tuple[str, str]]:
+    """Returns the number and the text of each step, indented as in a numbered list."""
+    if numbered := re.findall(r"^(\d+)\. (.*\n(?:(?: {3}.*)?\n)*)", section, re.MULTILINE):
+        return numbered
+    first = re.search(r"^(?:\S.*\n)+\n(?: {4}.*\n)+", section, re.MULTILINE)
+    return [("1", textwrap.indent(first[0], " " * 3))] if first else []
+
+
 def blocks(page: str, heading: str) -> list[Block]:
-    """Returns the blocks of the numbered steps below `heading`, up to the next heading."""
+    """Returns the blocks of the steps below `heading`, up to the next heading."""
     text = (paths.ROOT / "src/manual" / page).read_text()
     section = re.search(rf"^#+ {re.escape(heading)}\n(.*?)(?=^#|\Z)", text, re.MULTILINE | re.DOTALL)
     assert section, f"{page} has no section {heading}"
     found: list[Block] = []
     hosts: list[str] = []
-    for number, step in re.findall(r"^(\d+)\. (.*\n(?:(?: {3}.*)?\n)*)", section[1], re.MULTILINE):
+    for number, step in _steps(section[1]):
         prose = ""
         for paragraph in step.strip("\n").split("\n\n"):
             if not paragraph.startswith(" " * 7):
                 prose = " ".join(paragraph.split())
                 continue
-            if named := re.search(r"\b[Oo]n ((?:`\w+`(?:, | and )?)+)", prose):
+            if named := re.search(r"\b[Oo]n (?:each )?((?:`\w+`(?:, | and )?)+)", prose):
                 hosts = re.findall(r"`(\w+)`", named[1])
             assert hosts, f"{page}, {heading}: step {number} names no host"
             found.append(

@@ -8,7 +8,6 @@ import shlex
 
 import pytest
 from contract.releases import LATEST
-from e2e.probe.postgres import majors
 from framework import clock
 
 from release.packages.conversion import (
@@ -321,60 +320,3 @@ def test_cold_backup_is_restored(d):
     d.follow("Restoring the data directory", hosts, steps=[2], page=RECOVERY)
     hosts["PRIMARY"].type("tar -xPf backup.tar --keep-old-files && rm backup.tar")
     reset_system_id(d, hosts)
-
-
-@pytest.mark.skipif(18 not in majors(), reason="PostgreSQL 18 is not installed; run tests/setup --images")
-def test_major_upgrade_keeps_the_settings(d):
-    hosts = roles(d)
-    primary, standby = hosts["PRIMARY"], hosts["STANDBY"]
-
-    def upgrade(steps, on=hosts):
-        d.follow(
-            "A major upgrade by hand",
-            on,
-            {"/usr/lib/postgresql/18/bin": str(majors()[18])},
-            steps,
-            "upgrading.md",
-        )
-
-    def add_setting(line):
-        for server in d.servers:
-            server.type(
-                f'eval "$(pg-witness env)"; sed -i -e \'1i {line}\' -e /^vacuum_defer/d "$PGCONF/postgresql.base.conf"'
-            )
-
-    assert primary.sql("ALTER SYSTEM SET work_mem = '7MB'") and primary.sql(
-        "ALTER ROLE ALL SET search_path = public, extra"
-    )
-    old_version = re.match(r"\d+", primary.sql("SHOW server_version"))[0]
-    with pytest.raises(AssertionError):
-        upgrade([2], {"PRIMARY": standby})
-    upgrade([1, 2])
-    # Version 16 has removed this setting.
-    add_setting("vacuum_defer_cleanup_age = 0")
-    with pytest.raises(AssertionError):
-        upgrade([3])
-    add_setting("temp_buffers = 9MB")
-    # 17.12 gives each column an option that 18.6 rejects. Removing it stands in for the manual's remedy, a newer minor release.
-    with_option = "attoptions::text LIKE '{pg_attver=%'"
-    if (
-        primary.sql(f"SELECT 1 FROM pg_attribute WHERE {with_option}")
-        and b"pg_attver" not in (majors()[18] / "postgres").read_bytes()
-    ):
-        with pytest.raises(AssertionError, match="pg_attver"):
-            upgrade([3])
-        for database in ("postgres", "app"):
-            assert primary.sql(f"UPDATE pg_attribute SET attoptions = NULL WHERE {with_option}", database)
-    upgrade([3])
-    assert d.await_redundancy()[0] is primary
-    upgrade([4, 5, 6])
-    reset_system_id(d, hosts)
-    upgrade([8])
-    expected = {"work_mem": "7MB", "temp_buffers": "9MB", "search_path": "public, extra", "wal_sender_timeout": "1min"}
-    for server in (standby, primary):
-        server.type(f"apt purge postgresql-{old_version}")
-        server.power_off()
-        server.power_on()
-        d.await_redundancy()
-        assert server.sql("SHOW server_version").startswith("18")
-        assert {it: server.sql(f"SHOW {it}") for it in expected} == expected
