@@ -263,6 +263,9 @@ fn damaged_catalog_translates_nothing_wrongly() {
     }
 }
 
+/// Formats a log record from its three fields.
+type Format<'a> = &'a dyn Fn(&str, &str, &str) -> String;
+
 #[test]
 fn structured_logs_are_quoted_like_the_plain_one() {
     let time = "2027-01-04 20:00:09.120 UTC";
@@ -277,8 +280,7 @@ fn structured_logs_are_quoted_like_the_plain_one() {
             r#"{{"timestamp":"{time}","user":"{user}","pid":7,"error_severity":"{severity}","message":"{message}"}}"#
         ) + "\n"
     };
-    let formats: [(&str, &dyn Fn(&str, &str, &str) -> String); 2] =
-        [("csvlog", &csv), ("jsonlog", &json)];
+    let formats: [(&str, Format<'_>); 2] = [("csvlog", &csv), ("jsonlog", &json)];
     for (destination, record) in formats {
         let log = [
             "FATAL:  WAL SECRET\",,,\n".into(),
