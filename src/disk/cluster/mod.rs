@@ -18,7 +18,7 @@ use super::directory::{HARD_STATE, at};
 use super::format::{BLOCK, FrameBuilder, FrameHead, HardSlot, SegmentHeader, place};
 use super::segment::Segment;
 use super::storage::{File, Storage};
-use super::{Checkpoint, DiskError, HardState, StoredEntry};
+use super::{Checkpoint, CheckpointNeed, DiskError, HardState, StoredEntry};
 use crate::reactor::Instant;
 use crate::util::limits::{
     DISK_FRAME_BYTES_MAX, DISK_ROUND_BYTES, DISK_SEGMENT_BUSY_TIME, DISK_SEGMENT_BYTES_MAX,
@@ -60,6 +60,8 @@ pub(super) struct Cluster {
     commit_written: u64,
     /// A checkpoint is due above this many used bytes.
     threshold: u64,
+    /// The threshold for a checkpoint that delays no commit. It leaves room for the writes of a failover.
+    early_threshold: u64,
     /// The unit in which segments are reserved.
     segment_bytes: u64,
     /// When the live segment was begun.
@@ -281,7 +283,8 @@ impl Cluster {
         } else {
             self.commit.max(commit.get())
         };
-        if !replaces && self.begun_at.elapsed() < DISK_SEGMENT_BUSY_TIME {
+        let is_filled = !replaces && self.checkpoint_need() == CheckpointNeed::Due;
+        if is_filled && self.begun_at.elapsed() < DISK_SEGMENT_BUSY_TIME {
             let most = self.storage.segment_bytes() * DISK_SEGMENT_GROWTH_MAX;
             self.segment_bytes = most.min(self.segment_bytes * 2);
         }
@@ -365,12 +368,18 @@ impl Cluster {
         let least = self.live.capacity().min(self.spare.capacity());
         let room = capacity.min(least).saturating_sub(checkpoint_len);
         self.threshold = checkpoint_len.saturating_add(room / 4 * 3);
+        let early = checkpoint_len.saturating_add((room / 4).max(3 * BLOCK as u64));
+        self.early_threshold = early.min(self.threshold);
         reserved
     }
 
-    /// Whether a checkpoint is due.
-    pub(super) fn wants_checkpoint(&self) -> bool {
-        self.live.used() > self.threshold
+    /// Returns how urgently the live segment needs a checkpoint.
+    pub(super) fn checkpoint_need(&self) -> CheckpointNeed {
+        match self.live.used() {
+            used if used > self.threshold => CheckpointNeed::Due,
+            used if used > self.early_threshold => CheckpointNeed::Near,
+            _ => CheckpointNeed::None,
+        }
     }
 
     /// Bytes of the live segment in use.

@@ -109,6 +109,7 @@ impl Cluster {
             commit: 0,
             commit_written: 0,
             threshold: 0,
+            early_threshold: 0,
             segment_bytes,
             begun_at: Instant::now(),
             written,

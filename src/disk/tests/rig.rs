@@ -9,6 +9,7 @@ use pysyncobj::ids::{Entry, EntryId, LogIndex, Term};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
+use crate::disk::CheckpointNeed;
 use crate::disk::operation::{Op, SharedStatus};
 use crate::disk::simulated::SimulatedDisk;
 use crate::disk::worker::{Job, OpenClusters, OpenRequest, accept, run_round};
@@ -300,8 +301,12 @@ impl Rig {
     }
 
     pub(super) fn wants_checkpoint(&self) -> bool {
+        self.has_need(CheckpointNeed::Due)
+    }
+
+    pub(super) fn has_need(&self, need: CheckpointNeed) -> bool {
         let cluster = self.clusters.get(self.life).unwrap();
-        cluster.shared().wants_checkpoint()
+        cluster.shared().wants_checkpoint(need)
     }
 
     pub(super) fn failure(&self) -> Option<&DiskError> {

@@ -9,7 +9,7 @@ use rustix::io::Errno;
 use crate::disk::format::BLOCK;
 use crate::disk::storage::File;
 use crate::disk::worker::sync_files;
-use crate::disk::{Checkpoint, DiskError};
+use crate::disk::{Checkpoint, CheckpointNeed, DiskError};
 
 use super::rig::{Rig, entry, vote};
 use crate::disk::simulated::{DiskEvent, SEGMENT, SimulatedDisk};
@@ -200,6 +200,33 @@ fn a_full_log_on_a_full_disk_recovers() {
     assert!(rig.settle());
     rig.append(vec![entry(last + 1, 1, &[1; 300])], last);
     assert!(rig.settle());
+}
+
+/// S32: a resting witness writes its checkpoint while no commit waits for it.
+#[test]
+fn early_checkpoint_leaves_room_for_a_failover_and_grows_no_segment() {
+    let mut rig = Rig::new(1);
+    rig.sim.world().segment_bytes = Some(DISK_SEGMENT_BYTES);
+    rig.open().unwrap().unwrap();
+    let mut n = 0;
+    let mut append_until = |rig: &mut Rig, need| {
+        let first = n;
+        while !rig.has_need(need) {
+            n += 1;
+            rig.append(vec![entry(n, 1, &[1; 1000])], n);
+            assert!(rig.settle());
+        }
+        (n, n - first)
+    };
+    for _ in 0..5 {
+        let (last, entries) = append_until(&mut rig, CheckpointNeed::Near);
+        assert!((8..16).contains(&entries), "{entries}");
+        rig.begin_segment(checkpoint(last, &[2; 6000]), vec![], last, false);
+        assert!(rig.settle());
+    }
+    append_until(&mut rig, CheckpointNeed::Near);
+    let (_, entries) = append_until(&mut rig, CheckpointNeed::Due);
+    assert!((20..25).contains(&entries), "{entries}");
 }
 
 /// A log without checkpoints grows. A checkpoint larger than a segment makes the

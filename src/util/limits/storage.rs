@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Size of a log segment as it is first reserved, in bytes. Two exist per cluster: the
 /// live one and the spare into which the next checkpoint goes. Three quarters
-/// full, a segment asks for its checkpoint.
+/// full, a segment asks for its checkpoint; that of a resting witness does so at one quarter.
 pub const DISK_SEGMENT_BYTES: u64 = 64 << 10;
 
 /// The segments of a busy cluster double up to this many times their first size.

@@ -12,7 +12,7 @@ use pysyncobj::ids::{EntryId, LogIndex, Term};
 
 pub(in crate::raft) use self::prepare::prepare;
 use super::LocalState;
-use crate::disk::{Completion, Rest, StoredEntry};
+use crate::disk::{CheckpointNeed, Completion, Rest, StoredEntry};
 use crate::raft::epoch::EpochId;
 use crate::raft::types::Members;
 
@@ -127,8 +127,8 @@ impl LocalState {
     /// Returns `true` if the new entries after `after` may be acknowledged at once, and records their position.
     pub(in crate::raft) fn leaves_unwritten(&mut self, after: LogIndex) -> bool {
         let (last, disk) = (self.log.last(), &self.disk);
-        // A due checkpoint would otherwise delay the first write of a failover.
-        let is_idle = self.writes_pending == 0 && !disk.wants_checkpoint();
+        // The checkpoint would otherwise delay a write of a failover.
+        let is_idle = self.writes_pending == 0 && !disk.wants_checkpoint(CheckpointNeed::Near);
         let may_rest = matches!(self.resting.stage, Stage::Ready) && disk.failure().is_none();
         if !(may_rest && is_idle && self.is_stored_elsewhere()) {
             return false;
@@ -163,7 +163,12 @@ impl LocalState {
         };
         let commit = self.log.commit();
         let written = self.disk.append_after(checkpoint, entries, commit);
-        if !self.disk.wants_checkpoint() {
+        let need = if self.is_stored_elsewhere() {
+            CheckpointNeed::Near
+        } else {
+            CheckpointNeed::Due
+        };
+        if !self.disk.wants_checkpoint(need) {
             return written;
         }
         // Waiting for the new segment suffices: it completes after the append, and fails if that fails.
