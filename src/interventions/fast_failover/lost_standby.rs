@@ -16,6 +16,10 @@ use crate::patroni::Key;
 use crate::reactor::Instant;
 use crate::util::limits::{EARLY_RELEASES_MAX, EARLY_RELEASES_TIME};
 
+/// With slower commits, the removal is omitted. Patroni's renewal of the leader key would wait behind it, and could exceed the
+/// short timeout of a retry, which demotes the primary.
+const COMMIT_TIME_MAX: Duration = Duration::from_millis(800);
+
 /// The times of this member's recent removals. They do not count as failovers.
 #[derive(Debug, Default)]
 pub(super) struct Removals(Vec<Instant>);
@@ -66,7 +70,7 @@ pub(super) fn decide(
 ) -> ReleaseStep {
     let plan = &suspicion.plan;
     let versions = member.view_store(|it| KeyVersions::read(it.store, &plan.path));
-    if versions.flatten() != Some(plan.versions) {
+    if versions.flatten() != Some(plan.versions) || member.commit_time() > Some(COMMIT_TIME_MAX) {
         return ReleaseStep::Abandon;
     }
     // The age of the member key is no evidence: if the standby led Raft, its last renewal is applied after the election.

@@ -1,6 +1,8 @@
 //! As leader, selects the witness that no commit needs: S32 (the resting witness). `raft::leader` decides what it
 //! gets.
 
+use std::time::Duration;
+
 use pysyncobj::address::Address;
 use pysyncobj::ids::majority_of;
 use pysyncobj::utility::ExtendedStatus;
@@ -41,6 +43,11 @@ impl Member {
                 leadership.leader.interrupt_batches(self.now);
             }
         }
+    }
+
+    /// Returns how long a commit currently takes, if we lead.
+    pub(crate) fn commit_time(&self) -> Option<Duration> {
+        Some(self.leadership.as_ref()?.leader.commit_time())
     }
 
     /// Interrupts the batches if their receiver has forwarded a command, because it waits for that entry.

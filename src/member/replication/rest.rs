@@ -11,6 +11,10 @@ use crate::raft::follower::EngineAppend;
 use crate::raft::leader::{BATCH_INTERVAL, Delivery};
 use crate::util::bugs::{Bug, planted};
 
+/// A new leader's first entry fills the gap in the same sync. A sync of its own would delay that entry on a slow disk, and
+/// with it the primary's renewal of the leader key.
+const ELECTION_TIME: Duration = Duration::from_secs(3);
+
 impl Member {
     /// Returns `true` if this member is a witness.
     pub(in crate::member) fn takes_batches(&self) -> bool {
@@ -31,12 +35,12 @@ impl Member {
         }
     }
 
-    /// Writes the unwritten entries after an event or the loss of the leader, and forgets a position that our log has
-    /// reached.
+    /// Writes the unwritten entries after an event or an election without a result, and forgets a position that our
+    /// log has reached.
     pub(in crate::member) fn review_rest(&mut self) {
         let (must_write, has_reached) = {
             let local = self.local.borrow();
-            let is_leaderless = || local.has_unwritten() && self.known_leader().is_none();
+            let is_leaderless = || local.has_unwritten() && self.leaderless_for() > ELECTION_TIME;
             let must_write = local.has_unwritten_event() || is_leaderless();
             (must_write, local.has_reached_position())
         };

@@ -46,6 +46,8 @@ pub(super) struct Batching {
     required: [(Delivery, Instant); 3],
     /// An entry that is not committed, and the time at which it was first seen.
     uncommitted: Option<(LogIndex, Instant)>,
+    /// The duration of the last commit, or of the pending one if that is longer.
+    pub(super) commit_time: Duration,
 }
 
 impl Batching {
@@ -55,6 +57,7 @@ impl Batching {
             witness: None,
             required: [Everything, Commits, Heartbeats].map(|it| (it, now)),
             uncommitted: None,
+            commit_time: Duration::ZERO,
         }
     }
 
@@ -68,6 +71,10 @@ impl Batching {
     /// Records the log, and what the members' connections require.
     pub(super) fn observe(&mut self, log: &impl LogView, of_links: Delivery, now: Instant) {
         let (last, commit) = (log.last().index, log.commit());
+        if let Some((index, at)) = self.uncommitted {
+            let earlier = self.commit_time * u32::from(index > commit);
+            self.commit_time = now.saturating_duration_since(at).max(earlier);
+        }
         let waiting = self.uncommitted.filter(|(index, _)| *index > commit);
         self.uncommitted = waiting.or((last > commit).then_some((last, now)));
         let is_late = self.needed_at().is_some_and(|at| now >= at);

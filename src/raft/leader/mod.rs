@@ -164,6 +164,11 @@ impl Leader {
         self.batching.require(Delivery::Commits, now);
     }
 
+    /// Returns how long a commit took as of the last poll.
+    pub const fn commit_time(&self) -> Duration {
+        self.batching.commit_time
+    }
+
     /// Returns what the peer got at the last poll.
     pub fn delivery(&self, peer: &Peer) -> Delivery {
         self.batching.delivery(peer, self.polled_at)

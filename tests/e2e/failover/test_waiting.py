@@ -4,13 +4,14 @@ shutdown. tests/bench has their times."""
 import json
 
 from framework import clock
-from framework.patroni import faults, services
+from framework.patroni import faults, layouts, services
 from framework.patroni.cluster import await_that
 from framework.patroni.cuts import await_whole
 from framework.patroni.early_release import await_reason, removals
 from framework.patroni.host import PATRONI_CONFIG, SCOPE
 from framework.patroni.options import LIGHT, ROLES
 from framework.patroni.scenario import scenario
+from framework.slow_disk import slow_syncs
 
 from .test_rolling_upgrade import PreviousRelease
 
@@ -36,17 +37,55 @@ def test_lost_standby_is_removed_before_its_replication_times_out(s):
     s.apply({"postgresql": {"parameters": {"wal_sender_timeout": "60s"}}})
     await_reason(s, "armed")
     primary, standby = s.primary(), s.standby()
-    with faults.UNPLUGGED_BRIEFLY(s, standby):
-        pass
-    s.endure(5)
-    assert not removals(s, s.began) and sync_standby(s) == standby.name
-    await_reason(s, "armed")
+    for blip in faults.BLIPS:
+        with blip(s, standby):
+            pass
+        s.endure(5)
+        assert not removals(s, s.began) and sync_standby(s) == standby.name
+        await_reason(s, "armed")
     with faults.POWER_CUT(s, standby):
         began = clock.now()
         await_that(lambda: s.application.first_after(began + 1), s.timing["ttl"] / 2, s.describe)
         s.seen["seconds"] = round(clock.now() - began, 1)
     await_whole(s)
     assert len(removals(s, s.began)) == 1 and s.primary() is primary
+
+
+@scenario(**LIGHT, fast_failover=True, stall_failover=True, formed=False)
+def test_removed_standby_of_a_converted_server_is_not_promoted_after_a_power_cut_of_the_site(s):
+    """The witness has rested until the standby's failure, and its card is slow."""
+    layouts.start_converted(s)
+    await_reason(s, "armed")
+    primary, standby = s.primary(), s.standby()
+    with slow_syncs(s.witness.program.process, 0.15):
+        standby.crash()
+        await_that(lambda: removals(s, s.began), s.timing["ttl"] / 2, s.describe)
+        s.application.await_writes(10)
+        primary.crash()
+    s.witness.crash()
+    s.witness.start()
+    standby.start()
+    await_that(lambda: "not the healthiest node" in standby.log.read_text(), 120, s.describe)
+    s.endure(s.timing["ttl"])
+    assert s.query(standby, "SELECT pg_is_in_recovery()") == "t"
+    primary.start()
+    await_whole(s)
+    assert s.primary() is primary
+
+
+@scenario(**LIGHT, fast_failover=True)
+def test_removal_delays_no_renewal_on_a_worn_card(s):
+    """The standby leads Raft, so the primary's renewal waits for an election and two of the witness's syncs."""
+    primary, standby = s.primary(), s.standby()
+    s.give_raft_to(standby.name)
+    await_reason(s, "armed")
+    with slow_syncs(s.witness.program.process, 1.2) as delayed:
+        await_that(lambda: delayed() >= 5, 60, s.describe)
+        with faults.POWER_CUT(s, standby):
+            began = clock.now()
+            await_that(lambda: s.application.first_after(began + 1), s.timing["ttl"], s.describe)
+    assert not removals(s, s.began) and "Demoting self" not in primary.log.read_text()
+    await_whole(s)
 
 
 @scenario(**LIGHT, fast_failover=True)
